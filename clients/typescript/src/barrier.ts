@@ -3,6 +3,7 @@ import { mysqlStatements, postgresqlStatements, type Statements } from './barrie
 import { outside, withScope } from './context.js';
 import { isConflict, RefusedError, shareAcrossCopies, UnknownOutcomeError } from './errors.js';
 import { parseJson, stringifyJson } from './json.js';
+import { checkSettings } from './settings.js';
 import { guardWork } from './work-guard.js';
 
 /** Names one operation of one branch, as the query of the coordinator's call does. */
@@ -293,6 +294,7 @@ export class Barrier<Connection> {
 	#createResultsAt = 0;
 
 	private constructor(connect: () => Promise<Session<Connection>>, table: string, sql: Statements) {
+		checkSettings();
 		this.#connect = connect;
 		this.#table = table;
 		this.#sql = sql;

@@ -3,8 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { type Barrier, CommitError } from './barrier.js';
-import { Coordinator, lendTransport } from './branch.js';
-import { type CompatLevel, has, NEWEST_SETTING } from './compat.js';
+import { lendTransport } from './branch.js';
 import { noteError, Queue, QueueError } from './conflict.js';
 import {
 	checkXid,
@@ -112,7 +111,7 @@ export class Treaty {
 	 * Before it commits, the block waits up to two seconds for unfinished writes, local transactions and tries,
 	 * and rolls back unless they succeed. `rollbackHung(error)` tells whether a rollback needs an operator.
 	 *
-	 * With compat 0.9, a driver's or an ORM's error becomes the `cause` of a ConflictError after a lock conflict, and of a
+	 * A driver's or an ORM's error becomes the `cause` of a ConflictError after a lock conflict, and of a
 	 * RolledBackError after a write that came too late. A block that only joins passes it on.
 	 * A call that fails because a restart of the coordinator has lost the transaction also gives a RolledBackError.
 	 *
@@ -139,10 +138,9 @@ export class Treaty {
 		}
 
 		const place = independent && !currentUnjoined()?.request.readOnly ? undefined : currentPlace();
-		const refusal = place && placeRefusal(place, `the block ${JSON.stringify(name)}`, this.#transport.compat);
-		if (refusal) throw refusal;
+		if (place) throw placeRefusal(place, `the block ${JSON.stringify(name)}`);
 		const xid = await this.begin(name, begin);
-		const block = new Scope(xid, 'block', this.#transport.compat);
+		const block = new Scope(xid, 'block');
 		openBlocks.set(xid, block);
 		const takeBack = lendTransport(xid, this.#transport);
 		let committing = false;
@@ -150,11 +148,11 @@ export class Treaty {
 		try {
 			// run() awaits inside the scope, because query builders such as Knex's start only when they are awaited.
 			const result = await withScope(block, () => {
-				if (has(block.compat, 'refusesSharedEntityManagers')) checkMikroOrm(xid);
+				checkMikroOrm(xid);
 				return run(xid);
 			});
 			const unfinished = block.failed ? undefined : await block.settle(SETTLE_MS);
-			if (unfinished && block.hasConflict && has(block.compat, 'asksForReceipts'))
+			if (unfinished && block.hasConflict)
 				throw new ConflictError(`${xid} is rolled back, because ${unfinished.message}; run it again, as retry() does`, {
 					xid,
 					code: 'lock_conflict',
@@ -176,10 +174,8 @@ export class Treaty {
 			// If the commit found a rollback, the rollback request below finds out whether it is hung.
 			if (committing && !(error instanceof RolledBackError)) throw error;
 			callbacks = block.callbacks.rollback;
-			if (has(block.compat, 'wrapsDriverErrors') && isDriverError(error))
-				throw await this.#abandonAfterStatement(block, error);
-			if (has(block.compat, 'wrapsDriverErrors') && hasNoRecord(error, xid))
-				throw await this.#abandon(xid, lost(xid, error));
+			if (isDriverError(error)) throw await this.#abandonAfterStatement(block, error);
+			if (hasNoRecord(error, xid)) throw await this.#abandon(xid, lost(xid, error));
 			if (!(error instanceof UnknownOutcomeError && error.xid === xid)) throw await this.#abandon(xid, error);
 			// No commit was sent, so the outcome is known. A caller that saw "unknown" would repeat the commit.
 			throw await this.#abandon(
@@ -202,14 +198,14 @@ export class Treaty {
 
 	/**
 	 * Like `transaction()`, but after a lock conflict (see `isConflict()`) it runs `work` again in a new transaction,
-	 * with exponential backoff. So it does after any failure of a block whose callee has reported a conflict, except
-	 * with compat 0.3 or 0.4. It never retries after an unknown outcome, or if it only joined.
-	 * With compat 0.8, a statement's conflict counts even if `work` swallows or replaces its error.
+	 * with exponential backoff. So it does after any failure of a block whose callee has reported a conflict.
+	 * It never retries after an unknown outcome, or if it only joined.
+	 * A statement's conflict counts even if `work` swallows or replaces its error.
 	 *
 	 * An attempt starts once the last one's AT branches are undone. If they hang or outlast its timeout, this throws that
 	 * attempt's error, with the reason at the end of its `message` and `stack`, and `rollbackHung()` is true for it.
 	 *
-	 * With compat 0.6, an attempt waits only briefly for a held row, and the next one first queues for that row at the
+	 * An attempt waits only briefly for a held row, and the next one first queues for that row at the
 	 * coordinator. That time counts towards its timeout.
 	 */
 	async retry<T>(
@@ -220,7 +216,7 @@ export class Treaty {
 		const begins = options.independent === true || currentXid() === undefined;
 		// Nothing would undo the first attempt.
 		if (inTestMode()) attempts = 1;
-		const queue = new Queue(this.#transport, has(this.#transport.compat, 'queuesForRows'));
+		const queue = new Queue(this.#transport);
 		let failures = 0;
 		let conflict: unknown;
 		for (;;) {
@@ -244,8 +240,8 @@ export class Treaty {
 				conflict = error;
 				const conflicted =
 					isConflict(error) ||
-					(block?.failed && block.conflicts?.any && !options.signal?.aborted) ||
-					(block?.conflicted && block.failed && has(block.compat, 'retriesCalleeConflicts'));
+					(block?.failed && block.conflicts.any && !options.signal?.aborted) ||
+					(block?.conflicted && block.failed);
 				if (
 					!(begins && ++failures < attempts && conflicted) ||
 					error instanceof UnknownOutcomeError ||
@@ -311,22 +307,10 @@ export class Treaty {
 	async #commit(xid: string, { waitMs, signal }: api.WaitOptions): Promise<api.TransactionState> {
 		const request = { action: `commit of ${xid}`, path: `${pathOf('transactions', xid)}/commit`, xid, waitMs, signal };
 		const block = openBlocks.get(xid);
-		// The block of an older copy of the package has no keys.
-		const receipts = block?.keys?.size ? [...block.keys] : undefined;
+		const receipts = block?.keys.size ? [...block.keys] : undefined;
 		try {
 			return await this.#transport.request({ ...request, effect: 'decision', body: { wait_ms: waitMs, receipts } });
 		} catch (error) {
-			// treatyd 0.6.0 rejects the member `receipts`, so nothing is decided yet.
-			if (block && receipts && error instanceof RejectedError && error.httpStatus === 400) {
-				await new Coordinator(xid, this.#transport).closeKeys(receipts).catch((cause: unknown) => {
-					block.failed = true;
-					throw new RolledBackError(`${xid} is rolled back, because its receipts were not recorded: ${String(cause)}`, {
-						xid,
-					});
-				});
-				block.keys.clear();
-				return this.#commit(xid, { waitMs, signal });
-			}
 			if (!(error instanceof RejectedError && error.transactionStatus === 'Begin')) throw error;
 			// A running saga gets the same response, and must be left to run.
 			const state: { status: string; kind?: string } | undefined = await this.status(xid, { signal }).catch(
@@ -368,21 +352,21 @@ export class Treaty {
 	/**
 	 * Registers a TCC branch of the caller's transaction at `url`, calls its try, and returns try's JSON result.
 	 * Any failure rolls the transaction back, so that it cannot commit if the caller catches the error.
-	 * With compat 0.7, a try that meets a lock conflict throws ConflictError, and `retry()` repeats the block.
+	 * A try that meets a lock conflict throws ConflictError, and `retry()` repeats the block.
 	 */
 	async tcc(url: string, data?: unknown, options: api.TccOptions = {}): Promise<unknown> {
 		const xid = requireXid('tcc');
 		// The coordinator would commit in spite of a failed try, or of a branch that never got one.
 		const attempt = async () => {
 			const branch = await this.#register(xid, 'change', { mode: 'TCC', confirm: url, cancel: url, data, ...options });
-			return callTry(url, xid, branch, data, options, this.#transport.compat);
+			return callTry(url, xid, branch, data, options);
 		};
 		return tracked('a try is still in flight', () => this.#rollbackOnError(xid, attempt));
 	}
 
 	/** Starts a saga. A saga that was compensated is a result, not an error: check `run.status`. */
 	async startSaga(start: api.SagaStart): Promise<api.SagaState & { existed: boolean }> {
-		checkIndependentCall(this.#transport.compat, 'startSaga()');
+		checkIndependentCall('startSaga()');
 		return this.#create({ action: 'start of a saga', path: 'sagas', effect: 'change' }, start);
 	}
 
@@ -412,7 +396,7 @@ export class Treaty {
 		answer: object,
 		{ signal, reason }: api.AnswerOptions,
 	): Promise<unknown> {
-		checkIndependentCall(this.#transport.compat, `${verb}Step()`);
+		checkIndependentCall(`${verb}Step()`);
 		const { xid, ...address } = { xid: undefined, ...step };
 		const path = `${xid === undefined ? 'sagas' : pathOf('sagas', xid)}/${verb}`;
 		const body = { ...snakeCase(address), ...answer, reason };
@@ -428,7 +412,7 @@ export class Treaty {
 
 	/** Cancels a delayed message. Throws RejectedError if it is too late. It is safe to repeat. */
 	async cancelMessage(xid: string, { signal, why, remaining }: api.CancelOptions = {}): Promise<void> {
-		checkIndependentCall(this.#transport.compat, 'cancelMessage()');
+		checkIndependentCall('cancelMessage()');
 		const body = { why, ...(remaining && { remaining }) };
 		await this.#transport.request({
 			action: `cancel of ${xid}`,
@@ -442,7 +426,7 @@ export class Treaty {
 
 	/** Sends a message that is tied to no transaction, and returns its xid. */
 	async publish(name: string, deliveries: readonly api.Delivery[], options: api.PublishOptions = {}): Promise<string> {
-		checkIndependentCall(this.#transport.compat, 'publish()');
+		checkIndependentCall('publish()');
 		const message = { name, submit: true, deliveries: deliveries.map(snakeCase), ...options };
 		const action = `sending of message ${JSON.stringify(name)}`;
 		const { xid, status } = await this.#create({ action, path: 'messages', effect: 'change' }, message);
@@ -478,7 +462,7 @@ export class Treaty {
 		message: api.LocalMessage,
 		work: (connection: Connection, message: api.PreparedMessage) => T | PromiseLike<T>,
 	): Promise<T> {
-		checkIndependentCall(this.#transport.compat, 'sendOnCommit()');
+		checkIndependentCall('sendOnCommit()');
 		const { deliveries = [], ...options } = message;
 		const { xid } = await this.#create(
 			{ action: `preparation of message ${JSON.stringify(message.name)}`, path: 'messages', effect: 'none' },
@@ -610,7 +594,6 @@ async function callTry(
 	branch: string,
 	data: unknown,
 	options: api.TccOptions,
-	compat: CompatLevel,
 ): Promise<unknown> {
 	const query = new URLSearchParams({ gid: xid, trans_type: 'tcc', branch_id: branch, op: 'try' });
 	const unknown = (why: string, details: object) =>
@@ -656,17 +639,13 @@ async function callTry(
 	}
 	if (response.status >= 400 && parseObject(text)?.['conflict'] === true) {
 		const httpStatus = response.status;
-		if (!has(compat, 'retriesTryConflicts'))
-			throw unknown(`HTTP ${httpStatus} after a lock conflict; with ${NEWEST_SETTING}, retry repeats the block`, {
-				httpStatus,
-			});
 		const scope = currentScope();
 		if (scope) scope.conflicted = scope.calleeConflicted = true;
 		const message = `try of ${xid} at ${new URL(url).origin} met a lock conflict; run the transaction again`;
 		throw new ConflictError(message, { xid, code: 'lock_conflict', httpStatus });
 	}
 	if (!response.ok) throw unknown(`HTTP ${response.status}`, { httpStatus: response.status });
-	if (has(compat, 'asksForReceipts') && response.headers.get(RECEIPT_HEADER) !== PARTICIPANT_RECEIPT) {
+	if (response.headers.get(RECEIPT_HEADER) !== PARTICIPANT_RECEIPT) {
 		const { origin, pathname } = new URL(url);
 		if (givesReceipts(origin + pathname))
 			throw unknown(`POST ${origin}${pathname} succeeded without a receipt: ${MISSING_ADVICE}`, {

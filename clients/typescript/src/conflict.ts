@@ -3,7 +3,6 @@
 // Frameworks turn a handler's error into a response before any middleware sees it. So the hooks note the conflict in
 // the request's scope, and the middleware adds `conflictHeaders()` to whatever error response follows.
 import { setTimeout as sleep } from 'node:timers/promises';
-import { has, NEWEST_SETTING } from './compat.js';
 import { conflictRow, isConflict, rowToken, TreatyError, warn } from './errors.js';
 import type { Scope } from './scope.js';
 import type { Transport } from './transport.js';
@@ -34,12 +33,8 @@ export function noteError(scope: Scope | undefined, error: unknown): void {
 }
 
 /** Notes a callee's response, if it is marked. */
-export function noteResponse(
-	scope: Scope | undefined,
-	{ status, headers }: { status: number; headers: Pick<Headers, 'get'> },
-): void {
+export function noteResponse(scope: Scope | undefined, headers: Pick<Headers, 'get'>): void {
 	if (!scope || headers.get(CONFLICT_HEADER) !== scope.xid) return;
-	if (status < 400 && !scope.execution && !has(scope.compat, 'asksForReceipts')) return;
 	scope.conflictRow = rowToken(headers.get(ROW_HEADER)) ?? scope.conflictRow;
 	scope.conflicted = scope.calleeConflicted = true;
 }
@@ -66,29 +61,16 @@ export class QueueError extends Error {
  * It holds no database connection there, so the row's holder can always get one from the pool.
  */
 export class Queue {
-	static #isSuggested = false;
+	/** False once a request to queue has failed. */
+	#isOn = true;
 	#rows: string[] = [];
 	#previous: string | undefined;
 
-	constructor(
-		private readonly transport: Transport,
-		private isOn: boolean,
-	) {}
+	constructor(private readonly transport: Transport) {}
 
 	/** Tells whether the next attempt queues for this conflict's row, and so needs no backoff. */
 	noteConflict(block: Scope | undefined, error: unknown): boolean {
 		const row = conflictRow(error) ?? block?.conflictRow;
-		if (
-			row !== undefined &&
-			this.#previous !== undefined &&
-			!has(this.transport.compat, 'queuesForRows') &&
-			!Queue.#isSuggested
-		) {
-			Queue.#isSuggested = true;
-			warn(
-				`retry has met repeated lock conflicts; set ${NEWEST_SETTING}, so that it queues for a hot row without holding a connection`,
-			);
-		}
 		this.#previous = block?.xid ?? this.#previous;
 		if (row === undefined || !block?.queues) return false;
 		this.#rows = [...this.#rows, row].slice(-ROWS_MAX);
@@ -105,7 +87,7 @@ export class Queue {
 			waitMs: WAIT_MS,
 			signal,
 		};
-		for (const began = performance.now(); this.isOn && this.#rows.length > 0;) {
+		for (const began = performance.now(); this.#isOn && this.#rows.length > 0;) {
 			try {
 				await this.transport.request({
 					...request,
@@ -130,11 +112,11 @@ export class Queue {
 					);
 				}
 				warn(`${error.message}; retry waits in the database instead`);
-				this.isOn = false;
+				this.#isOn = false;
 				throw new QueueError(error.message);
 			}
 		}
 		// A reader that has met two new rows would meet another each time, so it waits in the database.
-		block.queues = this.isOn && !isLast && this.#rows.filter((row) => row.includes(NEW_ROW)).length < 2;
+		block.queues = this.#isOn && !isLast && this.#rows.filter((row) => row.includes(NEW_ROW)).length < 2;
 	}
 }

@@ -2,7 +2,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { EventEmitter } from 'node:events';
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { has, processCompat } from './compat.js';
 import { warnOnce } from './errors.js';
 import type { Unjoined } from './receipts/execution.js';
 import type { Scope } from './scope.js';
@@ -13,7 +12,7 @@ import { watchUpload } from './upload.js';
 const STORE = Symbol.for('treaty.xid');
 const store = ((globalThis as { [STORE]?: AsyncLocalStorage<string | null | undefined> })[STORE] ??=
 	new AsyncLocalStorage());
-// The scope has a store of its own, because another copy may know only the first.
+// Likewise its scope, and its place.
 const SCOPES = Symbol.for('treaty.scope');
 const scopes = ((globalThis as { [SCOPES]?: AsyncLocalStorage<Scope | undefined> })[SCOPES] ??=
 	new AsyncLocalStorage());
@@ -46,9 +45,9 @@ export function currentXid(): string | undefined {
 	return inherited ? checkXid(inherited, 'TREATY_XID') : undefined;
 }
 
-/** Runs `work` and everything that it starts in the given transaction. `undefined` is an error with compat 0.6, and otherwise means `outside()`. */
+/** Runs `work` and everything that it starts in the given transaction. It throws for `undefined`; use `outside()` for work in none. */
 export function withXid<T>(xid: string | undefined, work: () => T): T {
-	if (!xid && has(processCompat(), 'refusesMissingXid'))
+	if (!xid)
 		throw new TypeError(
 			"withXid() got no xid, so the work would escape its caller's rollback; pass the xid on, or use outside() for work in no global transaction",
 		);
@@ -98,7 +97,7 @@ export function currentScope(): Scope | undefined {
 /** Returns the transaction that waits for the caller's `outside()`, which therefore must not wait for its rows. */
 export function outsideOf(): string | undefined {
 	const scope = store.getStore() === null ? scopes.getStore() : undefined;
-	return scope && !scope.ended && has(scope.compat, 'keepsRowLocks') ? scope.xid : undefined;
+	return scope && !scope.ended ? scope.xid : undefined;
 }
 
 export function currentPlace(): Place | undefined {

@@ -7,17 +7,16 @@
 // - Any statement may write, so one in autocommit gets a local transaction of its own, and its result is withheld
 //   until that has committed.
 // - After a locking statement it waits for the global transactions that hold the locked rows. The application gets no
-//   row before that. If the join finds treaty.reads, so it does for each statement whose plan scans an undecided row.
+//   row before that. If the join finds that reads wait, so it does for each statement whose plan scans an undecided row.
 //   Where the join finds the extension's hook active, the server does both within the statement.
 // - The server's transaction status decides whether a local transaction is open. Nothing is kept in the server's
 //   session, which PgBouncer may replace.
 // - A scope learns of a result before the application does.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Coordinator, type OpenWork, type WorkEnd } from './branch.js';
-import { has, processCompat } from './compat.js';
 import { noteError } from './conflict.js';
 import { currentScope, currentXid, isUnbound, outsideOf } from './context.js';
-import { conflictRow, isConflict, TreatyError, warn } from './errors.js';
+import { conflictRow, isConflict, TreatyError } from './errors.js';
 import { escapeRefusal, mismatchError, startStatement, startWrite, type Verb, verbOf } from './hook.js';
 import { classify, Lock, scansOf, type Text } from './pg-text.js';
 import { ProbeCache } from './probes/cache.js';
@@ -63,23 +62,18 @@ export interface Call {
 	deliver(error?: Error): void;
 }
 
-/** What the connections to one database know about its functions. */
+/** What the connections to one database share. */
 export interface Target {
-	/** Capture has wait_for_locked_rows(). Only `true` is trusted. */
-	canWait?: boolean | undefined;
-	/** Likewise, it has keep_locked_rows(). */
-	canKeep?: boolean | undefined;
 	compiledProbes?: ProbeCache;
 }
 
 type ServerError = Error & { code?: string; hint?: string; severity?: string };
 
 const EXPLAIN = 'EXPLAIN (VERBOSE, FORMAT JSON) ';
-/** The session's treaty.strict. Without one, capture may enforce it for the login, if its settings have that list. */
+const CAPTURE_VERSION_MIN = 5;
+/** The session's treaty.strict. Without one, capture may enforce it for the login. */
 const STRICT_SETTING =
-	"SELECT coalesce(nullif(pg_catalog.current_setting('treaty.strict', true), '')," +
-	" (SELECT 'ask capture' FROM pg_catalog.pg_proc WHERE oid = pg_catalog.to_regproc('treaty_at.settings')" +
-	" AND pg_catalog.strpos(prosrc, 'enforced_roles') > 0))";
+	"SELECT coalesce(nullif(pg_catalog.current_setting('treaty.strict', true), ''), treaty_at.is_enforced()::text)";
 const AFTER_READ = 'treaty_at.after_read()';
 const UNWRITTEN = 'nothing written';
 /** In the seal's result for a branch that has changed nothing. */
@@ -92,10 +86,18 @@ export function isRealServer(error: unknown): boolean {
 	return (error as ServerError).code === '42704';
 }
 
-/** Throws the server's refusal of the SET, with advice, unless the database has capture. */
+/** Throws unless the database has a capture that the package can use. Without any, it throws the server's refusal of the SET, with advice. */
 export async function requireCapture(wire: Wire, refusal: Error): Promise<void> {
-	if ((await wire.query("SELECT pg_catalog.to_regprocedure('treaty_at.seal(text)') IS NOT NULL")) !== 't')
-		throw lacksCapture(refusal);
+	// This query keeps the next from failing: the first version of capture has no version().
+	const state = await wire.query(
+		"SELECT CASE WHEN pg_catalog.to_regprocedure('treaty_at.seal(text)') IS NULL THEN 'absent'" +
+			" WHEN pg_catalog.to_regprocedure('treaty_at.version()') IS NULL THEN 'old' ELSE 'versioned' END",
+	);
+	if (state === 'absent') throw lacksCapture(refusal);
+	if (state === 'versioned' && Number(await wire.query('SELECT treaty_at.version()')) >= CAPTURE_VERSION_MIN) return;
+	throw unsupported(
+		`capture's functions in the database ${wire.database} are too old for this package; run "treaty at install DSN" again`,
+	);
 }
 
 function lacksCapture(error: Error): Error {
@@ -103,11 +105,6 @@ function lacksCapture(error: Error): Error {
 		'this database has neither capture nor a proxy: run "treaty at install DSN" and "treaty agent", or connect through treaty-proxy';
 	const message = `${advice} (${error.message})`;
 	return Object.assign(error, { message, stack: error.stack?.replace(error.message, () => message) });
-}
-
-/** Tells whether the server lacks a schema or a function. */
-function isMissing(error: unknown): boolean {
-	return ['3F000', '42883'].includes((Object(error) as ServerError).code ?? '');
 }
 
 /**
@@ -120,18 +117,12 @@ function confirmProbes(xid: string): string {
 		"CASE WHEN pg_catalog.concat(pg_catalog.current_setting('treaty.reads', true)," +
 		" pg_catalog.current_setting('treaty.default_reads', true)) = ''" +
 		` THEN pg_catalog.concat(pg_catalog.set_config('treaty.probes', 'off', true), CASE WHEN ${hooked} THEN ', hooked' END)` +
-		` WHEN ${hooked} THEN 'on, hooked'` +
-		" WHEN pg_catalog.to_regproc('treaty_at.compile_text') IS NOT NULL THEN 'on, compiled'" +
-		" WHEN pg_catalog.to_regprocedure('treaty_at.before_read(text)') IS NULL THEN 'missing' ELSE 'on' END"
+		` WHEN ${hooked} THEN 'on, hooked' ELSE 'on' END`
 	);
 }
 
 function markOutside({ outsideOf: xid }: Issued): string {
 	return 'SET LOCAL treaty.strict = off' + (xid ? `; SET LOCAL treaty.outside_of = '${xid}'` : '');
-}
-
-function keepsRowLocks(scope: Scope | undefined): boolean {
-	return has(scope?.compat ?? processCompat(), 'keepsRowLocks');
 }
 
 /** Tells whether a registration has failed because the transaction takes no more branches. */
@@ -171,7 +162,7 @@ export class Issued {
 		valuesOf: ValuesOf,
 		connection?: object,
 	) {
-		this.noteResult = this.scope?.conflicts?.start(sql, valuesOf);
+		this.noteResult = this.scope?.conflicts.start(sql, valuesOf);
 		this.writes = this.xid !== undefined && this.text.writes;
 		this.refusal = this.writes ? this.scope?.refusal() : escapeRefusal(sql, connection);
 		if (this.writes && this.scope?.execution) this.scope.execution.hasWorked = true;
@@ -219,8 +210,6 @@ export class DirectSession {
 	#local: Local | undefined;
 	/** The last join has found a value of treaty.reads. */
 	#probes = false;
-	/** Undefined unless it has also found compile_text(). */
-	#compiledProbes: ProbeCache | undefined;
 	/** It has found the extension's hook active. Each local transaction joins, and so asks again. */
 	#hooked = false;
 
@@ -252,11 +241,6 @@ export class DirectSession {
 			if ((Object(error) as ServerError).code === '57014') await issued.coordinator?.explainCancel(failure);
 			// The role may have become strict.
 			if (issued.xid === undefined && (Object(error) as ServerError).code === '0A000') delete this.role.strict;
-			// A cursor sends its own waits, so a missing function can surface anywhere.
-			if (isMissing(error)) {
-				this.target.canWait &&= undefined;
-				this.target.canKeep &&= undefined;
-			}
 		}
 		const settle = async () => {
 			// A query in autocommit can leave only the hook's own transaction open.
@@ -386,7 +370,7 @@ export class DirectSession {
 
 	/** Probes and sends a statement. `wait` must then succeed before the application gets any row. */
 	async #send(
-		{ sql = '', scope }: Issued,
+		{ sql = '' }: Issued,
 		call: Call,
 		lock: number,
 	): Promise<{ tag: string | undefined; wait?: Wait | undefined }> {
@@ -394,10 +378,9 @@ export class DirectSession {
 			const holds = lock !== Lock.NONE || undefined; // the server may wait for a locked row after it has sent it
 			return { tag: await call.send(holds), wait: holds };
 		}
-		const lockWait = await this.#lockWait(lock);
-		// Capture finds the locked rows by the plan.
-		const keeps = lockWait !== undefined && keepsRowLocks(scope) && (await this.#canKeep());
-		const scans = this.#probes || keeps ? scansOf(sql) : 'none';
+		const lockWait = lock === Lock.NONE ? undefined : `treaty_at.wait_for_locked_rows(${lock === Lock.KEY_SHARE})`;
+		// Capture finds the rows to keep locked by the plan, so a locking statement probes even if reads do not wait.
+		const scans = this.#probes || lockWait ? scansOf(sql) : 'none';
 		const compiled = scans === 'plan' && !call.leaksRows ? await this.#compiledProbe(sql, call) : undefined;
 		let readWait: string | undefined;
 		if (compiled?.canFollow && !lockWait) {
@@ -418,11 +401,10 @@ export class DirectSession {
 
 	/** Returns the statement's compiled probe with its values, or undefined on any doubt. */
 	async #compiledProbe(sql: string, call: Call) {
-		const cache = this.#compiledProbes;
-		const bound = cache && call.bound(sql);
+		const bound = this.#probes && call.bound(sql);
 		if (!bound || !isCompilable(bound)) return undefined;
 		const { text, declared, values } = bound;
-		const entry = cache.entryOf(text, declared);
+		const entry = (this.target.compiledProbes ??= new ProbeCache()).entryOf(text, declared);
 		const probe = await entry.use(() =>
 			this.wire.query('SELECT treaty_at.compile_text($1, $2)', [text, `{${declared.join()}}`]),
 		);
@@ -455,35 +437,6 @@ export class DirectSession {
 				"the hook cannot make a custom submittable wait for undecided rows; use a query or pg-cursor, or SET LOCAL treaty.reads = 'undecided'",
 			);
 		return AFTER_READ;
-	}
-
-	/** Returns the call that waits for locked rows, unless capture lacks its function, whose call would abort the transaction. */
-	async #lockWait(lock: number): Promise<string | undefined> {
-		if (lock === Lock.NONE) return undefined;
-		if (!this.target.canWait) {
-			const found =
-				(await this.wire.query(
-					"SELECT pg_catalog.to_regprocedure('treaty_at.wait_for_locked_rows(boolean)') IS NOT NULL",
-				)) === 't';
-			if (!found && this.target.canWait === undefined)
-				warn(
-					`capture's functions in the database ${this.wire.database} are from 0.5.0, so locking reads do not wait for undecided rows; run "treaty at install" again`,
-				);
-			this.target.canWait = found;
-			if (!found) return undefined;
-		}
-		return `treaty_at.wait_for_locked_rows(${lock === Lock.KEY_SHARE})`;
-	}
-
-	async #canKeep(): Promise<boolean> {
-		if (this.target.canKeep) return true;
-		const found =
-			(await this.wire.query("SELECT pg_catalog.to_regproc('treaty_at.keep_locked_rows') IS NOT NULL")) === 't';
-		if (!found && this.target.canKeep === undefined)
-			warn(
-				`capture's functions in the database ${this.wire.database} are older than 0.9.0, so the lock of a locking read ends at the local commit; run "treaty at install" again`,
-			);
-		return (this.target.canKeep = found);
 	}
 
 	async #wait(wait: Wait, call: Call): Promise<void> {
@@ -525,23 +478,21 @@ export class DirectSession {
 
 	async #join(xid: string, { scope }: Issued, before = ''): Promise<void> {
 		const queue = scope?.queues ? ", pg_catalog.set_config('treaty.queue', 'on', true)" : '';
-		const keeps = keepsRowLocks(scope) ? ", pg_catalog.set_config('treaty.keeps', 'on', true)" : '';
-		const detects = has(scope?.compat ?? processCompat(), 'reliesOnDetector') ? 'full' : 'basic';
-		const inherits = has(scope?.compat ?? processCompat(), 'inheritsWaitingReads') ? 'on' : 'off';
 		const join =
-			`SELECT pg_catalog.set_config('treaty.probes', 'on', true), pg_catalog.set_config('treaty.inherits', '${inherits}', true),` +
-			` pg_catalog.set_config('treaty.deadlocks', '${detects}', true), treaty_at.join('${xid}', seal => true)${queue}${keeps}`;
+			"SELECT pg_catalog.set_config('treaty.probes', 'on', true), pg_catalog.set_config('treaty.inherits', 'on', true)," +
+			` pg_catalog.set_config('treaty.deadlocks', 'full', true), treaty_at.join('${xid}', seal => true)${queue},` +
+			" pg_catalog.set_config('treaty.keeps', 'on', true)";
+		const probes = await this.#askCapture(`${before}SELECT ${confirmProbes(xid)} FROM (${join}) joined`);
+		this.#probes = probes !== 'off';
+		this.#hooked = probes === 'on, hooked' || probes === 'off, hooked';
+	}
+
+	/** Sends a query that may be the first to find capture's schema or functions gone. */
+	async #askCapture(sql: string): Promise<string | null> {
 		try {
-			const probes = await this.wire.query(`${before}SELECT ${confirmProbes(xid)} FROM (${join}) joined`);
-			if (probes === 'missing')
-				throw unsupported(
-					`a session of ${xid} has treaty.reads, but capture in the database ${this.wire.database} cannot make reads wait; run "treaty at install --wait-reads"`,
-				);
-			this.#probes = probes !== 'off';
-			this.#hooked = probes === 'on, hooked' || probes === 'off, hooked';
-			this.#compiledProbes = probes === 'on, compiled' ? (this.target.compiledProbes ??= new ProbeCache()) : undefined;
+			return await this.wire.query(sql);
 		} catch (error) {
-			if (!isMissing(error)) throw error;
+			if (!['3F000', '42883'].includes((Object(error) as ServerError).code ?? '')) throw error;
 			this.onUninstalled();
 			throw lacksCapture(error as Error);
 		}
@@ -589,11 +540,7 @@ export class DirectSession {
 	/** Tells whether the caller is outside on purpose, and the role is strict. */
 	async #needsMark({ xid, unbound }: Issued): Promise<boolean> {
 		if (xid !== undefined || unbound) return false;
-		if (this.role.strict === undefined) {
-			let setting = await this.wire.query(STRICT_SETTING);
-			if (setting === 'ask capture') setting = await this.wire.query('SELECT treaty_at.is_enforced()');
-			this.role.strict = /^\s*(?:on|t|y|1)/i.test(setting ?? '');
-		}
+		this.role.strict ??= /^\s*(?:on|t|y|1)/i.test((await this.#askCapture(STRICT_SETTING)) ?? '');
 		return this.role.strict;
 	}
 

@@ -15,6 +15,7 @@ import {
 } from './hook.js';
 import { findMikroOrm } from './orms/mikro-orm.js';
 import { type Callback, checkQuery, type Client, endAbandoned, PgCall, PgWire, type Submittable } from './pg-wire.js';
+import { checkSettings } from './settings.js';
 import { TestSession } from './testing/session.js';
 import { inTestMode, isMock } from './testing/stand-in.js';
 
@@ -28,6 +29,7 @@ const addressOf = ({ host, port, database, user }: Client) => JSON.stringify([ho
  * connect to PostgreSQL with capture, or to treaty-proxy. Call it before the first query. It returns its argument.
  */
 export function hookPg<T extends { query: unknown; connect: unknown }>(target: T): T {
+	checkSettings();
 	findMikroOrm();
 	if ('totalCount' in target && hasMethod(target, 'prependListener')) {
 		if (!markHooked(target)) return target;

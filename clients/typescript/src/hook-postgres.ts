@@ -28,6 +28,7 @@ import {
 	textOf,
 	valuesOf,
 } from './postgres-wire.js';
+import { checkSettings } from './settings.js';
 import { TestSession } from './testing/session.js';
 import { inTestMode, isMock } from './testing/stand-in.js';
 
@@ -60,6 +61,7 @@ interface Pool extends Target {
  * connect to PostgreSQL with capture, or to treaty-proxy. Call it before the first query. It returns its argument.
  */
 export function hookPostgres<T extends { unsafe: unknown; reserve: unknown; begin: unknown }>(target: T): T {
+	checkSettings();
 	if (typeof target !== 'function' || !hasMethod(target, 'reserve') || !hasMethod(target, 'begin')) {
 		if (isMock(target)) return target;
 		throw new TypeError(

@@ -6,7 +6,6 @@
 // - Callbacks and listeners run with the xid of the code that issued the statement, since they may issue more.
 // - A block or a callee's response waits for each write, and for each local transaction that has written.
 import { readFileSync } from 'node:fs';
-import { has, processCompat } from './compat.js';
 import { noteError } from './conflict.js';
 import { bindCallback, currentPlace, currentScope, currentXid, isUnbound, outsideOf } from './context.js';
 import { classify, readsTable } from './pg-text.js';
@@ -58,7 +57,7 @@ export function mismatchError(xid = 'no global transaction', atBegin = 'no globa
 export function escapeRefusal(sql: unknown, connection: object | undefined): Error | undefined {
 	const place = currentPlace();
 	if (typeof sql !== 'string' || (place?.kind === 'barrier' && place.connection === connection)) return undefined;
-	if (!place && !(isUnbound() && has(processCompat(), 'refusesUnboundWrites'))) return undefined;
+	if (!place && !isUnbound()) return undefined;
 	const text = sql.replace(/^(?:\s|#.*)*/, '');
 	// Whether a backslash escapes depends on the server, and a string must not pass for a write.
 	if (!classify(text).statesWrite || (text.includes('\\') && !classify(text, true).statesWrite))
@@ -73,7 +72,7 @@ export function escapeRefusal(sql: unknown, connection: object | undefined): Err
 export type Verb = 'write' | 'commit' | 'rollback' | 'other';
 
 export function startWrite(scope: Scope | undefined): Finish | undefined {
-	return scope?.start(has(scope.compat, 'failsOnLateWrites') ? 'a write is still in flight' : undefined);
+	return scope?.start('a write is still in flight');
 }
 
 /** Adds a statement to the caller's work. A block also waits for a read or a BEGIN, because a write often follows. */
@@ -117,7 +116,7 @@ export class WorkTracker {
 		const claim = caller?.execution && (scope || mayWriteUnseen(text)) ? caller.execution.claim() : undefined;
 		const finish = startStatement(claim ? 'write' : verb);
 		const finishRepeat = scope?.startRepeat();
-		const noteResult = caller?.conflicts?.start(text, valuesOf);
+		const noteResult = caller?.conflicts.start(text, valuesOf);
 		let isDone = false;
 		const done = ({ error, inTransaction, changed = true, rolledBack = false }: Outcome) => {
 			if (isDone) return;

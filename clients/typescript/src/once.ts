@@ -19,6 +19,7 @@ import { readXid } from './propagation.js';
 import type { AskedRequest } from './receipts/execution.js';
 import { RECEIPT_HEADER, THROWN_HEADER } from './receipts/wire.js';
 import { Scope } from './scope.js';
+import { checkSettings } from './settings.js';
 import { inTestMode } from './testing/stand-in.js';
 import type { OnceOptions } from './types.js';
 import { isUpload, uploadDigest } from './upload.js';
@@ -68,6 +69,7 @@ export class Once {
 	readonly #isMysql: boolean;
 
 	private constructor(isMysql: boolean, query: Query) {
+		checkSettings();
 		this.#isMysql = isMysql;
 		const memory = memoryTable();
 		this.#query = (sql, values) => (inTestMode() ? memory : query)(sql, values);
@@ -187,14 +189,14 @@ export class Once {
 			);
 		};
 		const inner = (asked?: AskedRequest) =>
-			Object.assign(new Scope(xid, 'request', outer?.compat, asked), { queues: outer?.queues ?? false });
+			Object.assign(new Scope(xid, 'request', asked), { queues: outer?.queues ?? false });
 		// The handler is an execution of its own, whose stored receipt each call passes on. The table's rows open no key.
 		const scope = inner(execution?.request);
 		const replay = (stored: StoredResponse) => {
 			const get = (wanted: string) =>
 				stored.headers.find(([name]) => name.toLowerCase() === wanted.toLowerCase())?.[1] ?? null;
 			execution?.replay(get(RECEIPT_HEADER), get(THROWN_HEADER) !== null);
-			if (execution) noteResponse(outer, { status: stored.status, headers: { get } });
+			if (execution) noteResponse(outer, { get });
 			return stored;
 		};
 		const store = (response: StoredResponse) => {

@@ -10,7 +10,6 @@ import {
 	isValidKey,
 	workKey,
 } from './barrier.js';
-import { has, processCompat } from './compat.js';
 import { isConflict, RefusedError } from './errors.js';
 import { requireNode } from './hold.js';
 import { parseJson, stringifyJson } from './json.js';
@@ -78,9 +77,6 @@ export function errorType(error: unknown): string {
 /** A repeat waits for a call that is younger than this, so duplicates of quick work get its result. */
 const QUICK_CALL_MS = 1000;
 const QUICK_POLL_MS = 10;
-/** With compat 0.4, a repeat waits for any call. The limit keeps repeats of a hung one from piling up. */
-const REPEAT_WAIT_MS = 60_000;
-const REPEAT_POLL_MS = 200;
 
 /** Runs `work`, or throws InProgressError for a repeat, which would hold a connection while it waits for the barrier row. */
 type Alone = (key: BarrierKey, work: () => Promise<string>) => Promise<string>;
@@ -268,16 +264,8 @@ export function participant<Connection, Data = unknown>(
 			key.op !== 'duplicate' && Object.hasOwn(handlers, key.op) ? handlers[key.op as Operation] : undefined;
 		if (!handler) throw new CallError(`this participant has no handler for ${key.op}`);
 		const data = (await readData(request, options.maxBodyBytes ?? 1 << 20)) as Data;
-		// A compensation never waits: its 425 lets the coordinator report an action that outlasts the deadline.
-		const waits = !has(processCompat(), 'answersRepeatsAtOnce') && key.op !== 'compensate';
-		for (const deadline = performance.now() + REPEAT_WAIT_MS; ; await setTimeout(REPEAT_POLL_MS)) {
-			try {
-				// web.participant() gives its handlers the other type.
-				return await alone(key, () => apply(handler, key, data, request as IncomingMessage));
-			} catch (error) {
-				if (!(waits && error instanceof InProgressError && performance.now() < deadline)) throw error;
-			}
-		}
+		// web.participant() gives its handlers the other type.
+		return alone(key, () => apply(handler, key, data, request as IncomingMessage));
 	});
 }
 

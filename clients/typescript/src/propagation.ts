@@ -1,7 +1,6 @@
 // Carries the xid from one service to the next in HTTP headers.
 import type { ServerResponse } from 'node:http';
 import { waitAtMost } from './branch.js';
-import { has, type CompatLevel, middlewareCompat, processCompat } from './compat.js';
 import { noteResponse, QUEUE_HEADER } from './conflict.js';
 import { currentScope, currentUnjoined, currentXid, enterRequest, isUnbound, isXid } from './context.js';
 import { RejectedError, warn, warnOnce } from './errors.js';
@@ -18,11 +17,11 @@ import {
 import { callsAsParticipant, ServiceCall } from './receipts/call.js';
 import { type AskedRequest, Unjoined } from './receipts/execution.js';
 import { watchRequest } from './receipts/frameworks.js';
-import { CALL_HEADER, changesMethod, listNoReceipts, READ_ONLY_HEADER } from './receipts/wire.js';
+import { CALL_HEADER, listNoReceipts, READ_ONLY_HEADER } from './receipts/wire.js';
 import { Scope } from './scope.js';
+import { checkSettings } from './settings.js';
 import { isMockResponse } from './testing/stand-in.js';
 import { watchBody } from './stream.js';
-import type { Compat } from './types.js';
 
 // libtreaty and Seata use the first. nginx and other servers drop names with an underscore, but pass the second.
 const XID_HEADERS = ['TX_XID', 'TX-XID'];
@@ -84,14 +83,14 @@ const BATCH_REMEDIES = {
 	GraphQL: 'send each operation by itself (in Apollo, with ApolloLink.split() and HttpLink)',
 };
 
-/** Returns why a request must not run under the xid, if it is a batch. Below compat 0.6, it only warns. */
-export function batchRefusal(xid: string, level: CompatLevel, url: string, body?: unknown): string | undefined {
+/** Returns why a request must not run under the xid, if it is a batch. */
+export function batchRefusal(xid: string, url: string, body?: unknown): string | undefined {
 	const kind = isTrpcBatch(url, body) ? 'tRPC' : isGraphqlBatch(body) && 'GraphQL';
 	if (!kind) return undefined;
 	const message = `a batched ${kind} request has the xid ${xid}, but its calls may belong to other transactions; ${BATCH_REMEDIES[kind]} whenever currentXid() is set`;
-	// A refusal is logged too, because tRPC's client does not show the body of a foreign response.
+	// The refusal is logged too, because tRPC's client does not show the body of a foreign response.
 	warnOnce(kind, message);
-	return has(level, 'refusesBatches') ? `refused: ${message}` : undefined;
+	return `refused: ${message}`;
 }
 
 /** The scope of each response that is held, since a request may pass `xidMiddleware()` twice. */
@@ -99,10 +98,10 @@ const heldResponses = new WeakMap<object, Scope>();
 const unjoinedResponses = new WeakMap<object, Unjoined>();
 
 /** Returns the scope of a request that has joined, or else its execution if it asks for a receipt. */
-function contextOf(response: ServerResponse, asked: AskedRequest | undefined, level: () => CompatLevel) {
+function contextOf(response: ServerResponse, asked: AskedRequest | undefined) {
 	const known = heldResponses.get(response) ?? unjoinedResponses.get(response);
 	if (known || !asked) return known;
-	const unjoined = new Unjoined(asked, level());
+	const unjoined = new Unjoined(asked);
 	unjoinedResponses.set(response, unjoined);
 	giveEmptyReceipt(response, unjoined);
 	return unjoined;
@@ -110,8 +109,9 @@ function contextOf(response: ServerResponse, asked: AskedRequest | undefined, le
 
 /** Middleware for the whole application: it binds each request to no transaction, and ignores its xid headers. */
 export function publicMiddleware(): Middleware {
+	checkSettings();
 	return middleware('web.publicRoute()', (request, response, next) =>
-		enterRequest(contextOf(response, watchRequest(request), processCompat), [request, response], next),
+		enterRequest(contextOf(response, watchRequest(request)), [request, response], next),
 	);
 }
 
@@ -121,35 +121,32 @@ export function publicMiddleware(): Middleware {
  *
  * With an xid, it holds a status below 400 until the request's writes are committed. If they fail, or are still
  * open after `holdMs` (default: 10,000), it responds with 500. An error response after a lock conflict is marked for the caller's `retry()`.
- * `compat` is the client's option of that name, for the request's calls and writes.
  */
-export function xidMiddleware({
-	required = false,
-	holdMs = HOLD_MS,
-	compat,
-}: { required?: boolean; holdMs?: number; compat?: Compat } = {}): Middleware {
-	const level = middlewareCompat(compat);
+export function xidMiddleware(options: { required?: boolean; holdMs?: number } = {}): Middleware {
+	checkSettings(options);
+	const { required = false, holdMs = HOLD_MS } = options;
 	return middleware('web.join()', (request, response, next) => {
 		const xid = readXid((name) => request.headers[name]) ?? (required ? NO_XID : undefined);
 		if (typeof xid === 'object') return sendStored(response, xid);
 		if (xid !== undefined && !heldResponses.has(response)) {
 			// Express removes a router's own path from `url`. `body` is set only behind a body parser.
 			const { originalUrl, body } = request as { originalUrl?: string; body?: unknown };
-			const refusal = batchRefusal(xid, level(), originalUrl ?? request.url ?? '', body);
+			const refusal = batchRefusal(xid, originalUrl ?? request.url ?? '', body);
 			if (refusal) return sendStored(response, errorResponse(400, 'bad_request', refusal));
 			const unjoined = unjoinedResponses.get(response) ?? currentUnjoined();
 			if (unjoined && unjoined.request === watchRequest(request)) unjoined.superseded = true;
-			const scope = new Scope(xid, 'request', level(), watchRequest(request));
+			const scope = new Scope(xid, 'request', watchRequest(request));
 			scope.queues = request.headers[QUEUE_HEADER] === xid;
 			heldResponses.set(response, scope);
 			holdResponse(response, scope, holdMs);
 		}
-		enterRequest(contextOf(response, watchRequest(request), level), [request, response], next);
+		enterRequest(contextOf(response, watchRequest(request)), [request, response], next);
 	});
 }
 
 /** Returns the headers that pass the caller's xid on, for any HTTP client. Send them only to your own services. They ask for no receipt. */
 export function xidHeaders(): Record<string, string> {
+	checkSettings();
 	const xid = currentXid();
 	const scope = currentScope();
 	if (scope?.execution) {
@@ -161,11 +158,11 @@ export function xidHeaders(): Record<string, string> {
 	return xid === undefined ? {} : Object.fromEntries(XID_HEADERS.map((name) => [name, xid]));
 }
 
-/** Sends a call to a listed service, takes its receipt, and makes its scope wait for it if it may write. */
-async function trackCall(call: ServiceCall, send: () => Promise<Response>): Promise<Response> {
+/** Sends a call to a listed service, takes its receipt, and makes its scope wait for it if it may write. Its caller `follows` redirects. */
+async function trackCall(call: ServiceCall, send: () => Promise<Response>, follows = false): Promise<Response> {
 	if (call.refusal) throw call.refusal;
 	const scope = call.scope?.ended ? undefined : call.scope;
-	const isWork = call.writes && scope !== undefined && (has(scope.compat, 'failsOnLateCalls') || !!scope.execution);
+	const isWork = call.writes && scope !== undefined;
 	const finish = isWork ? scope.start('a call to a service is still in flight') : undefined;
 	try {
 		if (call.opened) await call.opened;
@@ -174,13 +171,12 @@ async function trackCall(call: ServiceCall, send: () => Promise<Response>): Prom
 			finish?.(false);
 			return response;
 		}
-		noteResponse(call.scope, response);
-		const keys = await call
-			.check(response.ok || changesMethod(response.status), response.headers)
-			.catch((error: unknown) => {
-				if (response.body instanceof ReadableStream) response.body.cancel().catch(() => undefined);
-				throw error;
-			});
+		noteResponse(call.scope, response.headers);
+		const isResent = follows && [307, 308].includes(response.status) && response.headers.has('location');
+		const keys = await call.check(response.status < 400 && !isResent, response.headers).catch((error: unknown) => {
+			if (response.body instanceof ReadableStream) response.body.cancel().catch(() => undefined);
+			throw error;
+		});
 		if (!isWork && keys.length === 0) return response;
 
 		const finishBody = scope?.startStream(isWork);
@@ -206,6 +202,7 @@ async function trackCall(call: ServiceCall, send: () => Promise<Response>): Prom
 
 /** Returns a `fetch` that sends the caller's xid to the listed origins, such as `http://stock:8080`, and to no others. */
 export function xidFetch(origins: readonly string[], baseFetch?: typeof fetch): typeof fetch {
+	checkSettings();
 	const allowed = new Set(origins.map((origin) => new URL(origin).origin));
 	if (allowed.has('null')) throw new TypeError('each origin must start with http:// or https://');
 	listNoReceipts();
@@ -229,10 +226,7 @@ export function xidFetch(origins: readonly string[], baseFetch?: typeof fetch): 
 		const signal = init.signal ?? original?.signal;
 		let url = new URL(original?.url ?? (input as string | URL));
 		let body = init.body ?? (original?.body ? await original.arrayBuffer() : null);
-		const refusal =
-			xid !== undefined &&
-			allowed.has(url.origin) &&
-			batchRefusal(xid, currentScope()?.compat ?? processCompat(), url.href, body);
+		const refusal = xid !== undefined && allowed.has(url.origin) && batchRefusal(xid, url.href, body);
 		if (refusal) throw new RejectedError(refusal, { xid });
 		// fetch would carry the headers to any origin, so redirects are followed here, by the rules of its standard.
 		for (let hops = 0; hops <= 20; hops++) {
@@ -252,7 +246,7 @@ export function xidFetch(origins: readonly string[], baseFetch?: typeof fetch): 
 					...(signal && { signal }),
 					redirect: redirect === 'follow' ? 'manual' : redirect,
 				});
-			const response = await (call ? trackCall(call, sendHop) : sendHop());
+			const response = await (call ? trackCall(call, sendHop, redirect === 'follow') : sendHop());
 			if (isMockResponse(response)) return response;
 			const location = response.headers.get('location');
 			if (redirect !== 'follow' || location === null || ![301, 302, 303, 307, 308].includes(response.status))

@@ -110,7 +110,6 @@ interface PassRequest {
 	input: unknown;
 	journal: Entry[];
 	step?: Entry;
-	protocol?: number;
 	round?: number;
 	poll?: boolean;
 	give_up?: string;
@@ -125,9 +124,6 @@ interface StoredRun {
 }
 
 const ACTIONS = ['step', 'undoable', 'pivot'];
-/** The members of a plan that a coordinator ignores unless it has PROTOCOL, and their options. */
-const OPTIONS = { argument: 'argument', harmless: 'harmless', timeout_ms: 'timeoutMs', max_attempts: 'maxAttempts' };
-const PROTOCOL = 2;
 /** Node fires a longer timer at once. */
 const TIMER_MAX_MS = 2 ** 31 - 1;
 /** A call waits for the pool for half of the step's timeout, within these bounds. */
@@ -297,16 +293,7 @@ class Pass<Connection> implements SagaRun<Connection> {
 
 	/** `count` says how many steps without an argument have this name. */
 	#announce(plan: Entry, count: number): void {
-		const option =
-			plan.kind === 'undoable_wait' ? 'undo' : Object.entries(OPTIONS).find(([member]) => member in plan)?.[1];
 		const repeats = `step "${plan.name}" repeats without an argument, so a replay in another order would take one step for another; give each an argument`;
-		if (option && (this.request.protocol ?? 1) < PROTOCOL)
-			return void this.stop(
-				diagnosis(
-					new Error(`step "${plan.name}" has the option ${option}, which treatyd 0.4.0 lacks; upgrade treatyd`),
-					'Unsupported',
-				),
-			);
 		if (count > 1 && this.host.strict) return void this.stop(diagnosis(new Error(repeats), 'RepeatedStep'));
 		if (count === 2) process.emitWarning(`saga ${this.xid}: ${repeats}`, 'TreatyWarning');
 		const json = stringifyJson({ result: this.#result, next: { ...plan, version: this.version } });
@@ -546,10 +533,9 @@ export function defineSaga<Connection, Input = unknown>(
 				run?: StoredRun | null;
 			};
 			const { machine, status, data, journal, code_version: began = null } = document.run ?? document;
-			if (!journal)
-				throw new Error('the stored run has no journal: it is no saga as code, or treatyd 0.4.0 has written it');
+			if (!journal) throw new Error('the stored run has no journal, so it is no saga as code');
 			if (status === 'succeeded') delete data['result'];
-			const request: PassRequest = { saga: machine, version: began, protocol: PROTOCOL, input: data, journal };
+			const request: PassRequest = { saga: machine, version: began, input: data, journal };
 			const last = journal.at(-1);
 			if (last && !('result' in last || 'error' in last)) Object.assign(request, { step: journal.pop() });
 			const key = { transType: 'saga', gid: document.xid ?? 'replay', branchId: '0', op: 'action' };

@@ -1,15 +1,14 @@
 // The unfinished work of a block, or of a request that joined a transaction.
 import { setImmediate } from 'node:timers/promises';
-import { COMPAT, has, type CompatLevel, NEWEST_SETTING, warnIfUnset } from './compat.js';
-import { isConflict, RejectedError, warn } from './errors.js';
+import { isConflict, RejectedError } from './errors.js';
 import { type AskedRequest, Execution } from './receipts/execution.js';
 import { NotedConflicts } from './receipts/swallowed.js';
+import { COMPAT_FOR_COPIES } from './settings.js';
 
 /** Ends a piece of work, with its error if it failed. Only the first call counts. */
 export type Finish = (error?: unknown) => void;
 
 const DROPPED = 'a statement met a lock conflict, a refusal or a failed registration, and was not repeated';
-let hasWarnedOfDropped = false;
 
 /**
  * A scope takes these steps:
@@ -44,8 +43,10 @@ export class Scope {
 	lost: Error | undefined;
 	/** Its code has received a callee's thrown decline. */
 	declined: Error | undefined;
-	/** Undefined below compat 0.8. */
-	readonly conflicts: NotedConflicts | undefined;
+	readonly conflicts = new NotedConflicts(() => {
+		if (!this.#droppedByRefusal) this.#dropped = undefined;
+	});
+	readonly compat = COMPAT_FOR_COPIES;
 	/** The keys from its callees' receipts. */
 	readonly keys = new Set<string>();
 	/** Set if the request asks for a receipt. */
@@ -61,16 +62,9 @@ export class Scope {
 	constructor(
 		readonly xid: string,
 		readonly kind: 'block' | 'request',
-		/** The level of the block's client, or of the middleware. */
-		readonly compat: CompatLevel = COMPAT['0.5'],
 		asked?: AskedRequest,
 	) {
 		this.execution = asked && new Execution(this, asked);
-		if (has(compat, 'failsSwallowedConflicts'))
-			this.conflicts = new NotedConflicts(() => {
-				if (!this.#droppedByRefusal) this.#dropped = undefined;
-			});
-		warnIfUnset();
 	}
 
 	get hasDropped(): boolean {
@@ -79,7 +73,7 @@ export class Scope {
 
 	/** Tells whether it has met a lock conflict, and has not overcome it. */
 	get hasConflict(): boolean {
-		return this.calleeConflicted || this.conflicts?.any || (this.hasDropped && this.#droppedByConflict);
+		return this.calleeConflicted || this.conflicts.any || (this.hasDropped && this.#droppedByConflict);
 	}
 
 	/** The error for new work, once the scope has ended. */
@@ -125,14 +119,6 @@ export class Scope {
 		};
 	}
 
-	#checkDropped(): Error | undefined {
-		if (!this.#dropped || has(this.compat, 'failsDroppedWork')) return this.#dropped;
-		if (!hasWarnedOfDropped)
-			warn(`a joined request reports no error, although ${DROPPED}; set ${NEWEST_SETTING}, so that it fails`);
-		hasWarnedOfDropped = true;
-		return undefined;
-	}
-
 	/** Adds the body of a callee's response as work. That of a read is only waited for. */
 	startStream(writes = true): Finish {
 		const finish = this.start(writes ? 'the response of a call to a service has not ended' : undefined);
@@ -161,11 +147,11 @@ export class Scope {
 			clearTimeout(timer);
 		}
 		this.ended ||= this.kind === 'block';
-		if (this.calleeConflicted && has(this.compat, 'asksForReceipts')) return new Error('a callee met a lock conflict');
-		if (this.conflicts?.any) return new Error('a statement met a lock conflict, and was not repeated');
+		if (this.calleeConflicted) return new Error('a callee met a lock conflict');
+		if (this.conflicts.any) return new Error('a statement met a lock conflict, and was not repeated');
 		// An execution's response passes, with its mark.
 		const declined = this.execution ? undefined : this.declined;
 		const state = pending().find(Boolean);
-		return this.lost ?? this.#checkDropped() ?? declined ?? (state === undefined ? undefined : new Error(state));
+		return this.lost ?? this.#dropped ?? declined ?? (state === undefined ? undefined : new Error(state));
 	}
 }

@@ -4,7 +4,6 @@ import { readFile } from 'node:fs/promises';
 import * as http from 'node:http';
 import * as https from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { has, type CompatLevel, selectCompat, selectServers, serversOfEnvironment, warnIfUnset } from './compat.js';
 import {
 	ConflictError,
 	type ErrorDetails,
@@ -15,6 +14,7 @@ import {
 	UnknownOutcomeError,
 } from './errors.js';
 import { asString, parseObject, stringifyJson } from './json.js';
+import { checkSettings } from './settings.js';
 import { testMode } from './testing/stand-in.js';
 import type { TreatyOptions } from './types.js';
 
@@ -45,7 +45,6 @@ type Attempt =
 
 function parseServers(servers: string | readonly string[]): string[] {
 	const list = typeof servers === 'string' ? servers.split(',') : servers;
-	if (list.length === 0) throw new TypeError('servers is empty; name at least one coordinator');
 	return list.map((server) => {
 		// The text is left out of the error, because it may hold a password.
 		const origin = /^https?:\/\/[^/@?#\s]+(?=\/?$)/i.exec(server.trim())?.[0];
@@ -124,7 +123,6 @@ function traceHeaders(): http.OutgoingHttpHeaders {
 }
 
 export class Transport {
-	readonly #compat: () => CompatLevel;
 	readonly #servers: string[];
 	readonly #token: string | undefined;
 	readonly #tokenFile: string | undefined;
@@ -136,13 +134,15 @@ export class Transport {
 	#leader: string | undefined;
 
 	constructor(options: TreatyOptions) {
+		checkSettings(options);
 		const env = (name: string) => process.env[name] || undefined;
 		const read = (file: string | undefined) => (file === undefined ? undefined : readFileSync(file));
-		const given = selectServers('servers', options.servers, 'coordinatorUrl', options.coordinatorUrl);
-		this.#servers = parseServers(given ?? serversOfEnvironment() ?? 'http://127.0.0.1:7091');
+		const given = options.coordinatorUrl?.length ? options.coordinatorUrl : undefined;
+		this.#servers = parseServers(
+			given ?? env('TREATY_COORDINATOR_URL') ?? env('TREATY_SERVER') ?? 'http://127.0.0.1:7091',
+		);
 		this.#token = options.token ?? (options.tokenFile === undefined ? env('TREATY_TOKEN') : undefined);
 		this.#tokenFile = options.tokenFile ?? env('TREATY_TOKEN_FILE');
-		this.#compat = selectCompat(options.compat);
 		this.#retryMs = options.retryMs ?? 30_000;
 		if (!(this.#retryMs >= 0)) throw new TypeError('retryMs must be zero or more');
 		const certFile = options.certFile ?? env('TREATY_CERT');
@@ -155,14 +155,9 @@ export class Transport {
 		});
 	}
 
-	get compat(): CompatLevel {
-		return this.#compat();
-	}
-
 	/** Repeats the request until a node answers it or the retry time is over. Every success has an xid and a status. */
 	async request<T extends { xid: string; status: string }>(request: ApiRequest): Promise<T> {
 		request.signal?.throwIfAborted();
-		warnIfUnset();
 		const payload = typeof request.body === 'object' ? stringifyJson(request.body) : request.body;
 		if (testMode.standIn) return testMode.standIn(request, payload) as T;
 		const deadline = performance.now() + this.#retryMs;
@@ -223,9 +218,7 @@ export class Transport {
 		}
 		if (payload !== undefined) headers['content-type'] = 'application/json';
 		if (request.idempotencyKey !== undefined) headers['idempotency-key'] = request.idempotencyKey;
-		if (!has(this.compat, 'comparesSagaStarts') || !has(this.compat, 'hangsOnEarlyCompletion'))
-			headers['treaty-compat'] = `0.${this.compat}`;
-		if (has(this.compat, 'joinsTraces') && BEGIN_PATHS.includes(request.path)) Object.assign(headers, traceHeaders());
+		if (BEGIN_PATHS.includes(request.path)) Object.assign(headers, traceHeaders());
 		const secure = origin.startsWith('https:');
 		const outgoing = (secure ? https : http).request(`${origin}/api/v1/${request.path}`, {
 			method: payload === undefined ? 'GET' : 'POST',

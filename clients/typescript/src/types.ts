@@ -2,17 +2,13 @@
 
 type Optional<T> = { [K in keyof T]?: T[K] | undefined };
 
-export type Compat = '0.3' | '0.4' | '0.5' | '0.6' | '0.7' | '0.8' | '0.9';
-
 /** The options of `new Treaty()`. @interface */
 export type TreatyOptions = Optional<{
 	/**
-	 * The coordinator's URL, or those of all nodes. It selects level 0.9 for the whole process.
-	 * Default: TREATY_COORDINATOR_URL, separated by commas. Without any address, a client uses http://127.0.0.1:7091.
+	 * The coordinator's URL, or those of all nodes.
+	 * Default: TREATY_COORDINATOR_URL, separated by commas, or else TREATY_SERVER, or else http://127.0.0.1:7091.
 	 */
 	coordinatorUrl: string | readonly string[];
-	/** The same, but it selects no level. It wins if the two differ. Default: TREATY_SERVER. */
-	servers: string | readonly string[];
 	/** An API token. Default: TREATY_TOKEN. */
 	token: string;
 	/** A file with the token, read at each request. Default: TREATY_TOKEN_FILE. */
@@ -27,11 +23,6 @@ export type TreatyOptions = Optional<{
 	application: string;
 	/** How long each call is retried. Default: 30,000. */
 	retryMs: number;
-	/**
-	 * The release whose behaviour applies. Default: TREATY_COMPAT, or else `0.9` with `coordinatorUrl`, and `0.5` without.
-	 * A value above `0.5` also applies to the process's code that belongs to no client, such as the database hooks and `withXid()`.
-	 */
-	compat: Compat;
 	/**
 	 * The targets that give no receipts: origins with an optional path prefix, RPC services, or `service/method`.
 	 * They apply to the whole process, together with those in TREATY_NO_RECEIPTS.

@@ -2,12 +2,11 @@
 // propagation.ts, hold.ts, once.ts and participant.ts, and two more:
 //
 // - A handler that throws, or returns no Response, never gets a status below 400, whatever the framework's error handler returns.
-//   With compat 0.8, a call that may write and asks for a receipt gets that response, with the mark of a thrown decline.
+//   Only a call that may write and asks for a receipt gets that response, with the mark of a thrown decline.
 // - A route that joins requires an xid by default.
 import { createHash } from 'node:crypto';
 import { setImmediate } from 'node:timers/promises';
 import type { Barrier } from './barrier.js';
-import { has, middlewareCompat, processCompat } from './compat.js';
 import { conflictHeaders, noteError, QUEUE_HEADER } from './conflict.js';
 import { currentScope, currentUnjoined, currentXid, withScope } from './context.js';
 import {
@@ -29,7 +28,8 @@ import { watchHono } from './receipts/frameworks.js';
 import { CALL_HEADER } from './receipts/wire.js';
 import type { SagaFunction } from './saga.js';
 import { Scope } from './scope.js';
-import type { Compat, OnceOptions } from './types.js';
+import { checkSettings } from './settings.js';
+import type { OnceOptions } from './types.js';
 
 /** The part of Hono's `Context` that the adapter uses. */
 export interface Context {
@@ -63,7 +63,6 @@ export interface JoinOptions extends RouteOptions {
 	holdMs?: number | undefined;
 	/** Serves a request without an xid as a public route does. Default: false. */
 	optional?: boolean | undefined;
-	compat?: Compat | undefined;
 }
 
 type Source = Context | Request;
@@ -170,7 +169,7 @@ async function respondIn(
 		noteError(scope, caught);
 		const asked = scope.execution?.request;
 		if (asked) noteThrown(asked);
-		const isDecline = asked?.thrown && asked.token.startsWith('w') && has(scope.compat, 'handsOverDeclines');
+		const isDecline = asked?.thrown && asked.token.startsWith('w');
 		if (response.status >= 400 || isDecline) return response;
 		discard(response);
 	} catch (error) {
@@ -247,7 +246,7 @@ const passOn = (source: Source, next: Next) => withScope(joined.get(source), nex
 async function respondUnjoined(source: Source, next: Next): Promise<Response> {
 	const asked = joined.has(source) ? undefined : takeAsked(source);
 	if (!asked) return passOn(source, next);
-	const unjoined = new Unjoined(asked, processCompat());
+	const unjoined = new Unjoined(asked);
 	const outer = currentUnjoined();
 	if (outer?.superseded) Object.assign(unjoined, { hasRead: outer.hasRead, refused: outer.refused });
 	let response = (await withScope(unjoined, next)) as Response;
@@ -274,6 +273,7 @@ async function respondUnjoined(source: Source, next: Next): Promise<Response> {
 
 /** Binds a request to no transaction, and ignores its xid headers. In Hono, use it for the whole application. */
 export function publicRoute(): Middleware {
+	checkSettings();
 	return middleware('web.publicRoute()', respondUnjoined);
 }
 
@@ -282,15 +282,15 @@ export function publicRoute(): Middleware {
  * It holds the response and marks a lock conflict as `xidMiddleware()` does.
  */
 export function join(options: JoinOptions = {}): Middleware {
-	const level = middlewareCompat(options.compat);
+	checkSettings(options);
 	return middleware('web.join()', async (source, next) => {
 		if (joined.has(source)) return passOn(source, next);
 		const xid = readXid((name) => requestOf(source).headers.get(name));
 		if (xid === undefined) return options.optional ? respondUnjoined(source, next) : toResponse(NO_XID);
 		if (typeof xid === 'object') return toResponse(xid);
-		const refusal = batchRefusal(xid, level(), requestOf(source).url);
+		const refusal = batchRefusal(xid, requestOf(source).url);
 		if (refusal) return toResponse(errorResponse(400, 'bad_request', refusal));
-		const scope = new Scope(xid, 'request', level(), takeAsked(source));
+		const scope = new Scope(xid, 'request', takeAsked(source));
 		scope.queues = requestOf(source).headers.get(QUEUE_HEADER) === xid;
 		joined.set(source, scope);
 		return marked(scope, await hold(scope, await respondIn(scope, source, next, options), options.holdMs ?? HOLD_MS));

@@ -13,10 +13,7 @@ import { givesReceipts, listNoReceipts } from '../src/receipts/wire.js';
 
 const XID = 'tc:1:5';
 
-type Case = Record<
-	'name' | 'kind' | 'expected' | 'compat' | 'no_receipts' | 'method' | 'request' | 'read_only' | 'to',
-	string
-> &
+type Case = Record<'name' | 'kind' | 'expected' | 'no_receipts' | 'method' | 'request' | 'read_only' | 'to', string> &
 	Record<'calls' | 'status' | 'keys' | 'responds', number> &
 	Record<'receipts' | 'tokens', string[]> & { headers: Record<string, string> };
 
@@ -108,13 +105,13 @@ void test('receipts agree with the shared cases', async (all) => {
 		all,
 		(incoming, outgoing) => void coordinate(incoming).then((body) => outgoing.end(body)),
 	);
-	Object.assign(process.env, { TREATY_SERVER: server, TREATY_TOKEN: 'tty_test' });
+	Object.assign(process.env, { TREATY_COORDINATOR_URL: server, TREATY_TOKEN: 'tty_test' });
 	for (const c of readCases()) {
 		await all.test(c.name, async (t) => {
 			events.clear();
 			// The process's list of targets only grows.
 			(Reflect.get(globalThis, Symbol.for('treaty.noReceipts')) as Set<string>).clear();
-			Object.assign(process.env, { TREATY_COMPAT: c.compat, TREATY_NO_RECEIPTS: c.no_receipts });
+			process.env['TREATY_NO_RECEIPTS'] = c.no_receipts;
 			if (c.kind === 'target') note(lookUpTarget(c.to));
 			else if (c.kind === 'binding') await withXid(XID, () => makeCalls(c));
 			// The coordinator's events show the outcome.

@@ -4,11 +4,7 @@ import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { classify, scansOf } from '../src/pg-text.js';
 
-const cases: string[] = [];
-for (const line of readFileSync('../sql_cases.txt', 'utf8').split('\n')) {
-	if (line.startsWith('typescript: ')) cases[cases.length - 1] = line.replace('typescript: ', '');
-	else if (/^(?:\w+|scans:) /.test(line)) cases.push(line);
-}
+const cases = readFileSync('../sql_cases.txt', 'utf8').match(/^(?:\w+|scans:) .*/gm) ?? [];
 assert.ok(cases.length > 0);
 
 for (const line of cases) {

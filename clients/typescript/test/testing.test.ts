@@ -17,7 +17,7 @@ import {
 } from '../src/index.js';
 import { withoutCoordinator } from '../src/testing/index.js';
 
-const treaty = new Treaty({ compat: '0.8' });
+const treaty = new Treaty();
 
 function start(t: TestContext) {
 	const recorder = withoutCoordinator();

@@ -64,11 +64,10 @@ await test('a saga as code succeeds, or is compensated', async () => {
 });
 
 await test('only a handler that has returned gives a receipt, which Once replays', async () => {
-	const asking = new Treaty({ compat: '0.7' });
 	for (const then of [undefined, 'throw', 'redirect']) {
 		const id = await newItem();
 		const take = () => xidFetch([origin])(`${origin}/take`, { method: 'POST', body: JSON.stringify({ id, then }), headers: { 'Idempotency-Key': 'k' } });
-		const order = asking.transaction('order', () => take().then(take));
+		const order = treaty.transaction('order', () => take().then(take));
 		await (then ? assert.rejects(order, /no receipt/) : order);
 		assert.deepEqual(await stored(id), { '': then ? 10 : 9 });
 	}

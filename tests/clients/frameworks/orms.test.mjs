@@ -188,15 +188,14 @@ for (const [form, use] of Object.entries({
 			assert.equal(seen, 10);
 		}));
 
-await test('MikroORM: the hook alone is refused in a request, at level 0.9', async (t) => {
+await test('MikroORM: the hook alone is refused in a request', async (t) => {
 	const pool = { afterCreate: (c, done) => done(null, hookPg(c)) };
 	const bare = await MikroORM.init({ clientUrl: process.env.POSTGRESQL_PROXY_URL, entities: [MikroItem, MikroOrder], pool });
 	t.after(() => bare.close());
 	const id = await newItem();
-	const read = (client, em) => client.retry('read', async () => (await em.findOneOrFail(MikroItem, id)).n);
-	await assert.rejects(RequestContext.create(bare.em, () => read(treaty, bare.em)), /options context and subscribers/);
-	assert.equal(await RequestContext.create(bare.em, () => read(new Treaty({ compat: '0.8' }), bare.em)), 10);
-	assert.equal(await read(treaty, bare.em.fork()), 10);
+	const read = (em) => treaty.retry('read', async () => (await em.findOneOrFail(MikroItem, id)).n);
+	await assert.rejects(RequestContext.create(bare.em, () => read(bare.em)), /options context and subscribers/);
+	assert.equal(await read(bare.em.fork()), 10);
 });
 
 await test('MikroORM: 40 checkouts of one item behind a login, more than the pool has connections', async () => {
@@ -259,5 +258,5 @@ await test('Apollo: each operation arrives with its own xid, and a batch under a
 		assert.deepEqual(results.map(({ data }) => data.xid), xids);
 	}
 	apollo.setLink(new BatchHttpLink({ uri, fetch: xidFetch([uri]) }));
-	await assert.rejects(new Treaty({ compat: '0.6' }).transaction('pay', mutate), /refused: a batched GraphQL request/);
+	await assert.rejects(treaty.transaction('pay', mutate), /refused: a batched GraphQL request/);
 });

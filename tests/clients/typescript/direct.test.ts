@@ -16,7 +16,7 @@ import Cursor from 'pg-cursor';
 import QueryStream from 'pg-query-stream';
 import { DataTypes, Sequelize, Transaction } from 'sequelize';
 import { bind, currentXid, hookPg, outside, Treaty, withXid } from 'treaty';
-import { clientWith, under } from './support.js';
+import { under } from './support.js';
 
 const env = (name: string) => process.env[name]!;
 const URLS = { server: env('POSTGRESQL_DIRECT_URL'), PgBouncer: env('POSTGRESQL_PGBOUNCER_URL') };
@@ -42,10 +42,10 @@ async function stored(prefix: string): Promise<string> {
 }
 
 /** Runs a block, and waits for its phase two. */
-async function block(work: () => unknown, client = treaty): Promise<void> {
+async function block(work: () => unknown): Promise<void> {
 	let xid = '';
 	try {
-		await client.transaction('case', (own) => ((xid = own), work()));
+		await treaty.transaction('case', (own) => ((xid = own), work()));
 	} finally {
 		while (!(await treaty.status(xid)).finished) await sleep(5);
 	}
@@ -280,18 +280,20 @@ for (const [name, read] of Object.entries(READERS)) {
 		const lock = () =>
 			read(client, `SELECT n FROM items WHERE starts_with(id, '${p}') ORDER BY n FOR UPDATE`, (n) => seen.push(n));
 		await assert.rejects(
-			block(() => assert.rejects(lock(), { code: '40001' }), clientWith('0.8')),
+			block(() => assert.rejects(lock(), { code: '40001' })),
 			{ kind: 'conflict' },
 		);
-		await block(async () => {
+		const swallowing = block(async () => {
 			await assert.rejects(lock(), { code: '40001', detail: `Holder: ${holder}` });
 			await client.query('BEGIN');
 			await client.query('SAVEPOINT one');
 			await assert.rejects(lock(), { code: '40001' });
 			await assert.rejects(client.query('SELECT 1'), { code: '25P02' });
 			for (const text of ['ROLLBACK TO one', insert(`x${p}`), 'COMMIT']) await client.query(text);
-		}, clientWith('0.7'));
-		assert.deepEqual([seen.splice(0).includes(1000), await stored('x' + p.slice(0, -1))], [false, p.slice(-1)]);
+			assert.equal(await stored('x' + p.slice(0, -1)), p.slice(-1));
+		});
+		await assert.rejects(swallowing, { kind: 'conflict' });
+		assert.deepEqual([seen.splice(0).includes(1000), await stored('x' + p.slice(0, -1))], [false, '']);
 
 		// The second attempt of a repeated statement has the rows.
 		await client.query('RESET treaty.lock_wait');
@@ -373,13 +375,11 @@ await test('a repeated statement returns only the rows of its last attempt, and 
 	const [client, p] = [await connect(t), randomUUID()];
 	await admin.query(insert(p));
 	const add = `SELECT 1 AS n; UPDATE items SET n = n + 1 WHERE id = '${p}' RETURNING n`;
-	const behindRollback = async (work: () => Promise<unknown>, by = treaty) => {
+	const behindRollback = async (work: () => Promise<unknown>) => {
 		const holder = await treaty.begin('holder');
 		await withXid(holder, () => client.query(add));
-		await Promise.all([
-			block(work, by),
-			awaitSession("wait_event = 'PgSleep'").then(() => treaty.rollback(holder, { waitMs: 60_000 })),
-		]);
+		const rollback = awaitSession("wait_event = 'PgSleep'").then(() => treaty.rollback(holder, { waitMs: 60_000 }));
+		await block(work).finally(() => rollback);
 	};
 	await behindRollback(async () => {
 		const results = (await client.query(add)) as unknown as pg.QueryResult[];
@@ -393,13 +393,11 @@ await test('a repeated statement returns only the rows of its last attempt, and 
 		process.env['CAPTURE_NATIVE'] !== 'yes' &&
 		(await client.query("SELECT WHERE current_setting('treaty.reads', true) = 'wait'")).rowCount === 1;
 	const seen: number[] = [];
-	await behindRollback(
-		() => {
-			const query = client.query(new pg.Query<{ n: number }>(add)).on('row', ({ n }) => seen.push(n));
-			return isHeld ? event(query, 'end') : assert.rejects(event(query, 'end'), { code: '40001' });
-		},
-		isHeld ? treaty : clientWith('0.7'),
-	);
+	const streaming = behindRollback(() => {
+		const query = client.query(new pg.Query<{ n: number }>(add)).on('row', ({ n }) => seen.push(n));
+		return isHeld ? event(query, 'end') : assert.rejects(event(query, 'end'), { code: '40001' });
+	});
+	await (isHeld ? streaming : assert.rejects(streaming, { kind: 'conflict' }));
 	assert.deepEqual(seen, isHeld ? [1, 2] : [1]);
 	assert.deepEqual((await admin.query('SELECT n FROM items WHERE id = $1', [p])).rows, [{ n: isHeld ? 2 : 1 }]);
 });

@@ -1,4 +1,4 @@
-// The errors that end a block with compat 0.9, in production and in the test mode.
+// The errors that end a block, in production and in the test mode.
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { test } from 'node:test';
@@ -8,7 +8,6 @@ import postgres from 'postgres';
 import postgres3 from 'postgres3';
 import { ConflictError, hookMysql2, hookPg, hookPostgres, Treaty } from 'treaty';
 import { withoutCoordinator } from 'treaty/testing';
-import { clientWith } from './support.js';
 
 const env = (name: string) => process.env[name]!;
 const treaty = new Treaty();
@@ -17,10 +16,9 @@ const insert = () => `INSERT INTO items (id) VALUES ('${randomUUID()}')`;
 await test("a driver's conflict becomes a cause, but the application's error passes", async () => {
 	const cause = Object.assign(new pg.DatabaseError('held', 0, 'error'), { severity: 'ERROR', code: '40001' });
 	const own = Object.assign(new Error('sold out', { cause }), { code: '40001' });
-	const failWith = (error: Error, client = treaty) => client.transaction('fails', () => Promise.reject(error));
+	const failWith = (error: Error) => treaty.transaction('fails', () => Promise.reject(error));
 	await assert.rejects(failWith(cause), (error) => error instanceof ConflictError && error.cause === cause);
 	await assert.rejects(failWith(own), (error) => error === own);
-	await assert.rejects(failWith(cause, clientWith('0.8')), (error) => error === cause);
 	const joined = () => assert.rejects(failWith(cause), (error) => error === cause);
 	await assert.rejects(treaty.transaction('outer', joined), { name: 'RolledBackError' });
 });
@@ -54,9 +52,9 @@ await test("the test mode fails only a block's own open transaction", { concurre
 		t.test(name, async (own) => {
 			const db = await open();
 			own.after(() => db.end());
-			const block = async (statements: string[], client = treaty) => {
+			const block = async (statements: string[]) => {
 				try {
-					await client.transaction(name, async () => {
+					await treaty.transaction(name, async () => {
 						for (const statement of statements) await db.query(statement);
 					});
 				} finally {
@@ -67,7 +65,6 @@ await test("the test mode fails only a block's own open transaction", { concurre
 			await block(['SAVEPOINT fixture', insert()]);
 			await block(['BEGIN', insert(), 'COMMIT']);
 			await block(['BEGIN', 'SELECT 1']);
-			await block(['BEGIN', insert()], clientWith('0.8'));
 			await assert.rejects(block(['BEGIN', insert()]), STILL_OPEN);
 		}),
 	);

@@ -11,13 +11,13 @@ process.on('warning', ({ message }) => message.includes('batched GraphQL') && wa
 
 let served = 0;
 const server = express()
-	.use('/new', express.json(), xidMiddleware({ compat: '0.6' }))
+	.use('/joins', express.json(), xidMiddleware())
 	.use((_request, response) => response.json(++served))
 	.listen(0, '127.0.0.1');
 await event(server, 'listening');
 const origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 const call = xidFetch([origin]);
-const treaty = new Treaty({ compat: '0.6' });
+const treaty = new Treaty();
 const post = (body: unknown, headers = {}) => ({
 	method: 'POST',
 	headers: { 'content-type': 'application/json', ...headers },
@@ -34,7 +34,7 @@ const batches = [
 ];
 
 await test('single operations, other arrays and batches that carry no xid pass', async () => {
-	await assertServed(call(`${origin}/new`, post([pay])));
+	await assertServed(call(`${origin}/joins`, post([pay])));
 	await treaty.transaction('pay', async () => {
 		for (const body of [
 			pay,
@@ -44,30 +44,24 @@ await test('single operations, other arrays and batches that carry no xid pass',
 			[{ query: '{"match":1}' }],
 			[{ query: { match: 1 } }],
 		])
-			await assertServed(call(`${origin}/new`, post(body)));
+			await assertServed(call(`${origin}/joins`, post(body)));
 		await assertServed(call(origin, { method: 'POST', body: '[{"query"' }));
 		await assertServed(xidFetch([])(origin, post([pay])));
 	});
 	assert.deepEqual(warnings, []);
 });
 
-await test('below 0.6, a batch under an xid runs, with one warning', async () => {
-	for (const batch of batches)
-		await new Treaty({ compat: '0.5' }).transaction('pay', () => assertServed(call(origin, post(batch))));
-	assert.equal(warnings.length, 1);
-});
-
-await test('with 0.6, either side refuses a batch under an xid', () =>
+await test('either side refuses a batch under an xid, and logs that once', () =>
 	treaty.transaction('pay', async () => {
 		const [before, refusal] = [served, /refused: a batched GraphQL request/];
 		for (const batch of batches) {
 			await assert.rejects(call(origin, post(batch)), refusal);
 			await assert.rejects(call(new Request(origin, post(batch))), refusal);
-			const response = await fetch(`${origin}/new`, post(batch, xidHeaders()));
+			const response = await fetch(`${origin}/joins`, post(batch, xidHeaders()));
 			assert.equal(response.status, 400);
 			assert.match(await response.text(), refusal);
 		}
-		assert.equal(served, before);
+		assert.deepEqual([served, warnings.length], [before, 1]);
 	}));
 
 server.close().closeAllConnections();

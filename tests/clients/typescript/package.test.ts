@@ -165,12 +165,12 @@ await test('integers beyond 2^53 stay exact in both directions', async (t) => {
 await test('an abort during the commit is unknown, and one before it rolls back', async (t) => {
 	let controller = new AbortController();
 	const seen: string[] = [];
-	const servers = await listen(t, (request, response) => {
+	const coordinatorUrl = await listen(t, (request, response) => {
 		seen.push(request.url!.replace(/.*\//, ''));
 		if (seen.at(-1) === 'commit') controller.abort();
 		else response.end(JSON.stringify({ xid: A, status: 'Begin' }));
 	});
-	const client = new Treaty({ servers });
+	const client = new Treaty({ coordinatorUrl });
 	await assert.rejects(
 		client.transaction('a', () => {}, { signal: controller.signal }),
 		{ kind: 'unknown', xid: A },

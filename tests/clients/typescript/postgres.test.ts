@@ -12,7 +12,7 @@ import pg from 'pg';
 import postgres from 'postgres';
 import postgres3 from 'postgres3';
 import { currentXid, hookPostgres, outside, Treaty, withXid } from 'treaty';
-import { clientWith, under } from './support.js';
+import { under } from './support.js';
 
 type Sql = postgres.Sql;
 const env = (name: string) => process.env[name]!;
@@ -135,8 +135,7 @@ for (const [version, connect] of [
 						await tx`SET LOCAL treaty.lock_wait = '1ms'`;
 						await assert.rejects(tx.savepoint(lock), { code: '40001' });
 					});
-				await clientWith('0.7').transaction('impatient', swallow);
-				await assert.rejects(clientWith('0.8').transaction('impatient', swallow), { kind: 'conflict' });
+				await assert.rejects(treaty.transaction('impatient', swallow), { kind: 'conflict' });
 				const rollback = async () => {
 					while (!(await admin.query("SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'")).rowCount)
 						await sleep(5);

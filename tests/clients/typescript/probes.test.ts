@@ -163,15 +163,5 @@ for (const [name, send] of Object.entries(drivers)) {
 	await admin.query('DROP TABLE typed CASCADE; DROP TYPE IF EXISTS mood, temper');
 }
 
-await test('capture without compile_text() gets plans', async (context) => {
-	await migrate('ALTER FUNCTION treaty_at.compile_text RENAME TO hidden');
-	context.after(() => migrate('ALTER FUNCTION treaty_at.hidden RENAME TO compile_text'));
-	for (const send of Object.values(drivers))
-		assert.deepEqual(await outcome(send, () => send("SELECT FROM items WHERE id = ''"), 3), {
-			result: 0,
-			compiled: false,
-		});
-});
-
 for (const sql of [sql3, sql4]) sql.release();
 await Promise.all([admin.end(), client.end(), ...pools.map((pool) => pool.end({ timeout: 0 }))]);

@@ -13,7 +13,7 @@ import mysql from 'mysql2/promise';
 import pg from 'pg';
 import postgres from 'postgres';
 import postgres3 from 'postgres3';
-import { Barrier, bind, type BarrierKey, checkBack, type Compat, currentXid, type Delivery, participant } from 'treaty';
+import { Barrier, bind, type BarrierKey, checkBack, currentXid, type Delivery, participant } from 'treaty';
 import { publicMiddleware, RefusedError, Treaty, TreatyError, web, withXid, xidFetch, xidMiddleware } from 'treaty';
 import { hookMysql2, hookPg, outside } from 'treaty';
 import { startSuite } from 'treaty/testing';
@@ -281,10 +281,10 @@ function info() {
 async function run(body: unknown) {
 	const { client, steps, throws } = body as {
 		throws?: boolean;
-		client?: { servers?: string[]; token?: string; retry_ms?: number; compat?: Compat };
+		client?: { coordinator_url?: string[]; token?: string; retry_ms?: number };
 		steps: Step[];
 	};
-	const options = { servers: client?.servers, token: client?.token, retryMs: client?.retry_ms, compat: client?.compat };
+	const options = { coordinatorUrl: client?.coordinator_url, token: client?.token, retryMs: client?.retry_ms };
 	const results: unknown[] = [];
 	const error = await (async () => runSteps(new Treaty(options), steps, results))().then(
 		() => null,

@@ -24,17 +24,14 @@ await test('a begin joins the current trace', { timeout: 60_000 }, async (t) => 
 	];
 	const [traceId, spanId] = ['0af7651916cd43dd8448eb211c80319c', '00f067aa0ba902b7'];
 	for (const begin of begins) {
-		for (const [compat, span, expected] of [
-			['0.5', { traceId, spanId, traceFlags: 1 }, undefined],
-			['0.6', undefined, undefined],
-			['0.6', INVALID_SPAN_CONTEXT, undefined],
-			['0.6', { traceId, spanId, traceFlags: 1 }, `00-${traceId}-${spanId}-01`],
-			['0.6', { traceId, spanId, traceFlags: 0 }, `00-${traceId}-${spanId}-00`],
+		for (const [span, expected] of [
+			[undefined, undefined],
+			[INVALID_SPAN_CONTEXT, undefined],
+			[{ traceId, spanId, traceFlags: 1 }, `00-${traceId}-${spanId}-01`],
+			[{ traceId, spanId, traceFlags: 0 }, `00-${traceId}-${spanId}-00`],
 		] as const) {
 			const called = event(participant, 'traced') as Promise<IncomingMessage[]>;
-			await context.with(span ? trace.setSpanContext(ROOT_CONTEXT, span) : ROOT_CONTEXT, () =>
-				begin(new Treaty({ compat })),
-			);
+			await context.with(span ? trace.setSpanContext(ROOT_CONTEXT, span) : ROOT_CONTEXT, () => begin(new Treaty()));
 			assert.equal((await called)[0].headers.traceparent, expected);
 		}
 	}

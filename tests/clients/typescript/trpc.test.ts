@@ -28,15 +28,13 @@ const router = trpc.router({
 	xid: trpc.procedure.query(() => currentXid() ?? 'none'),
 });
 const server = express()
-	.use('/trpc', xidMiddleware({ compat: '0.6' }), createExpressMiddleware({ router }))
-	.use('/old', xidMiddleware({ compat: '0.5' }), createExpressMiddleware({ router }))
-	.post('/import', xidMiddleware({ compat: '0.6' }), (_request, response) => response.send(currentXid()))
+	.use('/trpc', xidMiddleware(), createExpressMiddleware({ router }))
+	.post('/import', xidMiddleware(), (_request, response) => response.send(currentXid()))
 	.listen(0, '127.0.0.1');
 await event(server, 'listening');
 const origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 const options = { url: `${origin}/trpc`, fetch: xidFetch([origin]) };
-const toOld = { ...options, url: `${origin}/old` };
-const treaty = new Treaty({ compat: '0.6' });
+const treaty = new Treaty();
 const clientOf = (link: TRPCLink<typeof router>) => createTRPCClient<typeof router>({ links: [link] });
 const batchLinks = [httpBatchLink<typeof router>, httpBatchStreamLink<typeof router>];
 /** The guide's recipe. */
@@ -92,19 +90,12 @@ await test('another API may have the parameter batch=1', () =>
 		assert.deepEqual(warnings, []);
 	}));
 
-await test('below 0.6, a batch under an xid runs, with one warning', async () => {
-	for (const seat of [randomUUID(), randomUUID()]) {
-		await new Treaty({ compat: '0.5' }).transaction('buy', () => clientOf(httpBatchLink(toOld)).reserve.mutate(seat));
-		assert.deepEqual([await isStored(seat), warnings.length], [true, 1]);
-	}
-});
-
-await test('with 0.6, either side refuses a batch under an xid', async () => {
-	const handler = web.join({ compat: '0.6' }).wrap((req) => fetchRequestHandler({ endpoint: '/api', req, router }));
+await test('either side refuses a batch under an xid, and logs that once', async () => {
+	const handler = web.join().wrap((req) => fetchRequestHandler({ endpoint: '/api', req, router }));
 	for (const batchLink of batchLinks) {
 		const seat = randomUUID();
 		await treaty.transaction('buy', async () => {
-			await assert.rejects(clientOf(batchLink(toOld)).reserve.mutate(seat), /refused: a batched tRPC request/);
+			await assert.rejects(clientOf(batchLink(options)).reserve.mutate(seat), /refused: a batched tRPC request/);
 			await assert.rejects(clientOf(batchLink({ url: options.url, headers: xidHeaders })).reserve.mutate(seat));
 			const toHandler: typeof fetch = (url, init) => handler(new Request(url, init));
 			const api = clientOf(batchLink({ url: `${origin}/api`, headers: xidHeaders, fetch: toHandler }));
@@ -112,6 +103,7 @@ await test('with 0.6, either side refuses a batch under an xid', async () => {
 		});
 		assert.equal(await isStored(seat), false);
 	}
+	assert.equal(warnings.length, 1);
 });
 
 server.close().closeAllConnections();

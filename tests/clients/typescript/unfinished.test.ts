@@ -136,10 +136,10 @@ await test('a call that is not awaited is part of the outcome, unless it fails b
 	assert.equal(await stored('postgresql', p), 'early handled read');
 });
 
-await test('with compat 0.3, a call or a write that is not awaited leaves the outcome alone', async (t) => {
+await test('a call or a write that is not awaited, and fails, rolls the block back', async (t) => {
 	const app = express()
 		.post('/down', (request) => void request.socket.destroy())
-		.post('/endless', (_request, response) => void response.write('a'));
+		.post('/endless', xidMiddleware(), (_request, response) => void response.write('a'));
 	const url = await listen(t, http.createServer(app.post('/slow', () => {})));
 	const [p, call] = [randomUUID(), xidFetch([url])];
 	const forget = async () => {
@@ -148,23 +148,9 @@ await test('with compat 0.3, a call or a write that is not awaited leaves the ou
 		insert(pools.postgresql, `${p}taken`).catch(() => {});
 	};
 	await insert(direct.postgresql, `${p}taken`);
-	app.post(
-		'/callee',
-		xidMiddleware({ compat: '0.3' }),
-		async (_request, response) => void response.json(await forget()),
-	);
-	process.env['TREATY_COMPAT'] = '0.3';
-	const clients = { environment: new Treaty(), overridden: new Treaty({ compat: '0.4' }) };
-	process.env['TREATY_COMPAT'] = '0.3.0';
-	assert.throws(() => new Treaty(), /must be 0.3 or 0.4/);
-	delete process.env['TREATY_COMPAT'];
-	const order = (client: Treaty, id: string, work: () => unknown) =>
-		client.transaction('case', () => insert(pools.postgresql, p + id).then(work));
-	await order(clients.environment, 'environment', forget);
-	await order(new Treaty({ compat: '0.3' }), 'option', forget);
-	await order(treaty, 'callee', async () => assert.equal((await post(`${url}/callee`)).status, 200));
-	await assert.rejects(order(clients.overridden, 'overridden', forget), { kind: 'rolled_back' });
-	assert.equal(await stored('postgresql', p), 'callee environment option taken');
+	const order = treaty.transaction('case', () => insert(pools.postgresql, `${p}order`).then(forget));
+	await assert.rejects(order, { kind: 'rolled_back', message: /still in flight has failed/ });
+	assert.equal(await stored('postgresql', p), 'taken');
 });
 
 await test('a call lasts until its body ends, also through a relay', async (t) => {
@@ -422,7 +408,7 @@ await test('callbacks and retries follow the outcome', async (t) => {
 			const [status, body] = answers?.[request.url!.replace(/.*\//, '')] ?? [200, { xid, status: 'Begin' }];
 			response.writeHead(status).end(JSON.stringify(body));
 		});
-		const [client, seen] = [new Treaty({ servers: await listen(t, coordinator), retryMs: 100 }), [] as string[]];
+		const [client, seen] = [new Treaty({ coordinatorUrl: await listen(t, coordinator), retryMs: 100 }), [] as string[]];
 		const work = () => {
 			afterCommit(() => assert.fail('no mail'));
 			afterCommit(() => seen.push(currentXid() ?? 'commit'));

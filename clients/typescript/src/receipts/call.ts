@@ -1,6 +1,5 @@
 // The caller's side of receipts, for any transport. "Receipts" in clients/README.md has the rules.
 import { Coordinator } from '../branch.js';
-import { type CompatLevel, has, processCompat } from '../compat.js';
 import { CONFLICT_HEADER } from '../conflict.js';
 import { currentPlace, currentScope, currentUnjoined, currentXid } from '../context.js';
 import { ConflictError, RejectedError, RolledBackError, warn, warnOnce } from '../errors.js';
@@ -10,7 +9,7 @@ import { noteThrown } from './execution.js';
 import * as wire from './wire.js';
 
 export function callsAsParticipant(): boolean {
-	return currentPlace()?.kind === 'barrier' && has(processCompat(), 'refusesParticipantWrites');
+	return currentPlace()?.kind === 'barrier';
 }
 
 /** One request to a listed service. Create it in its caller's context. */
@@ -36,16 +35,12 @@ export class ServiceCall {
 		this.writes = wire.mayWrite(method);
 		if (inTestMode()) return;
 		const isReadOnly = this.#unjoined?.request.readOnly || callsAsParticipant();
-		const asks = xid === undefined ? isReadOnly || this.#unjoined : has(this.#level, 'asksForReceipts');
+		const asks = xid !== undefined || isReadOnly || this.#unjoined;
 		if (asks && wire.givesReceipts(target)) this.token = wire.newToken(this.writes);
 		if (isReadOnly) this.readOnly = this.token;
 		if (!this.writes) return;
 		this.refusal = scope?.execution ? scope.refusal() : unboundCallRefusal(this.#name);
 		if (!this.token && !this.refusal) this.opened = scope?.execution?.claim().opened;
-	}
-
-	get #level(): CompatLevel {
-		return (this.scope ?? this.#unjoined)?.compat ?? processCompat();
 	}
 
 	/** Returns the keys of the response's receipt. Throws if the application must not get the response. */
@@ -67,7 +62,7 @@ export class ServiceCall {
 			warn(why); // the participant may ignore the error
 			throw new RejectedError(why, { code: 'would_escape' });
 		}
-		if (isRefused && has(this.#level, 'refusesUnjoinedReads')) {
+		if (isRefused) {
 			const why =
 				`${this.#name} has refused a read: its route does not join the transaction; ` +
 				'make that route join, or call it in outside() if a row that is then rolled back does no harm. ' +
@@ -78,17 +73,16 @@ export class ServiceCall {
 		if (receipt?.token === token) return xid === undefined ? [] : receipt.keys;
 		if (!needsReceipt) return [];
 
-		if (headers.get(wire.THROWN_HEADER) === token && (this.readOnly || has(this.#level, 'handsOverDeclines'))) {
+		if (headers.get(wire.THROWN_HEADER) === token) {
 			await this.#decline();
 		} else if (this.readOnly) {
 			warnOnce(
-				'older callee',
+				'unmarked callee',
 				`${this.#name} answered a participant without a receipt, so it may have kept a write that each redelivery repeats; ` +
 					'upgrade that service, or call it in outside() with an idempotency key',
 			);
 		} else {
-			const error = await this.#failScope(`${this.#name} succeeded without a receipt: ${wire.MISSING_ADVICE}`);
-			if (xid !== undefined || has(this.#level, 'asksForReceipts')) throw error;
+			throw await this.#failScope(`${this.#name} succeeded without a receipt: ${wire.MISSING_ADVICE}`);
 		}
 		return [];
 	}

@@ -1,22 +1,18 @@
 // Refuses work that would not share the fate of the transaction around it. clients/README.md has the table.
-import { type Behaviour, type CompatLevel, has, NEWEST_SETTING, processCompat } from '../compat.js';
 import { currentPlace, currentScope, currentXid, isUnbound, type Place } from '../context.js';
-import { RejectedError, warnOnce } from '../errors.js';
+import { RejectedError } from '../errors.js';
 import type { Unjoined } from './execution.js';
 import { READ_ONLY_ADVICE } from './wire.js';
 
-/** Returns the refusal, or below the behaviour's level warns once. */
-function refuse(level: CompatLevel, behaviour: Behaviour, work: string, why: string): Error | undefined {
-	if (has(level, behaviour))
-		return new RejectedError(`${work} is refused, because ${why}`, { xid: currentXid(), code: 'would_escape' });
-	return warnOnce(behaviour, `${NEWEST_SETTING} refuses ${work}, because ${why}`);
+function refuse(work: string, why: string): Error {
+	return new RejectedError(`${work} is refused, because ${why}`, { xid: currentXid(), code: 'would_escape' });
 }
 
 /** Returns the refusal of a write or a block on a route that does not join, or beside a barrier's transaction. */
-export function placeRefusal(place: Place, work: string, level = processCompat()): Error | undefined {
+export function placeRefusal(place: Place, work: string): Error {
 	if (place.kind === 'barrier') {
 		const why = `it would not roll back with the barrier's transaction for ${place.gid}; use the barrier's connection, or outside()`;
-		return refuse(level, 'refusesWritesBesideBarrier', work, why);
+		return refuse(work, why);
 	}
 	place.escaped = true;
 	if (place.request.readOnly) {
@@ -25,7 +21,7 @@ export function placeRefusal(place: Place, work: string, level = processCompat()
 		return new RejectedError(message, { code: 'would_escape' });
 	}
 	const why = `${place.request.route} does not join its caller's transaction; make the route join and pass the xid on, or use outside()`;
-	return refuse(place.compat, 'refusesUnjoinedWrites', work, why);
+	return refuse(work, why);
 }
 
 /** Returns the refusal of a read for a caller that is in a transaction. While the request may still join, it only notes the read. */
@@ -35,9 +31,8 @@ export function readRefusal(place: Unjoined): Error | undefined {
 	const why =
 		`${place.request.route} does not join its caller's transaction, so it can return a row that is then rolled back; ` +
 		'make the route join, or use outside() if such a row does no harm';
-	const refusal = refuse(place.compat, 'refusesUnjoinedReads', 'a read', why);
-	place.refused ||= refusal !== undefined;
-	return refusal;
+	place.refused = true;
+	return refuse('a read', why);
 }
 
 /** Records that the request will not join any more. Returns the refusal of its reads until then, once. */
@@ -48,21 +43,15 @@ export function cannotJoin(place: Unjoined): Error | undefined {
 }
 
 /** Throws if the client's method, which takes effect whatever the outcome, is called inside a transaction. */
-export function checkIndependentCall(level: CompatLevel, method: string): void {
+export function checkIndependentCall(method: string): void {
 	const place = currentPlace();
 	const around = place?.kind === 'barrier' ? `the barrier's transaction for ${place.gid}` : currentXid();
-	let refusal: Error | undefined;
-	if (place?.kind === 'unjoined') {
-		refusal = placeRefusal(place, method);
-	} else if (around !== undefined) {
-		let remedy = 'send() a message to a consumer that makes this call in outside(), or use outside() here';
-		if (currentScope()?.kind === 'block') remedy = 'use send(), afterCommit() or outside()';
-		if (place)
-			remedy = "call it in outside(), with an idempotency key or a business key from the call's gid and branch";
-		const why = `it takes effect even if ${around} rolls back or is repeated; ${remedy}`;
-		refusal = refuse(level, 'refusesIndependentCalls', method, why);
-	}
-	if (refusal) throw refusal;
+	if (place?.kind === 'unjoined') throw placeRefusal(place, method);
+	if (around === undefined) return;
+	let remedy = 'send() a message to a consumer that makes this call in outside(), or use outside() here';
+	if (currentScope()?.kind === 'block') remedy = 'use send(), afterCommit() or outside()';
+	if (place) remedy = "call it in outside(), with an idempotency key or a business key from the call's gid and branch";
+	throw refuse(method, `it takes effect even if ${around} rolls back or is repeated; ${remedy}`);
 }
 
 /** Returns the refusal of a call that may write, if its caller has no context. */
@@ -71,5 +60,5 @@ export function unboundCallRefusal(call: string): Error | undefined {
 	const why =
 		'this code is neither in a global transaction nor deliberately outside; ' +
 		'pass the context on with bind(), or use outside() (for a whole process, TREATY_OUTSIDE=yes)';
-	return refuse(processCompat(), 'refusesUnboundCalls', `the call ${call}`, why);
+	return refuse(`the call ${call}`, why);
 }

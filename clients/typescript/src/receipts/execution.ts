@@ -1,8 +1,8 @@
 // The callee's side of receipts. "Receipts" in clients/README.md has the rules.
 import { Coordinator } from '../branch.js';
-import type { CompatLevel } from '../compat.js';
 import { TreatyError, UnavailableError } from '../errors.js';
 import type { Scope } from '../scope.js';
+import { COMPAT_FOR_COPIES } from '../settings.js';
 import type { Transport } from '../transport.js';
 import { CALL_HEADER, READ_ONLY_HEADER, RECEIPT_HEADER, REFUSED_HEADER, THROWN_HEADER } from './wire.js';
 import { changesMethod, mayWrite, newKey, parseReceipt, parseToken, RESOURCE_MAX_CHARS } from './wire.js';
@@ -49,7 +49,7 @@ export class AskedRequest {
 	}
 }
 
-/** Records that an error handler responds. The request may belong to an older copy of the package, so this is no method. */
+/** Records that an error handler responds. The request may belong to a copy of 0.9.0, so this is no method. */
 export function noteThrown(request: AskedRequest): void {
 	request.thrown ||= !request.failed && request.reached();
 	request.failed = true;
@@ -68,11 +68,9 @@ export class Unjoined {
 	hasRead = false;
 	/** It has refused such a read, or a participant's write. */
 	refused = false;
+	readonly compat = COMPAT_FOR_COPIES;
 
-	constructor(
-		readonly request: AskedRequest,
-		readonly compat: CompatLevel,
-	) {}
+	constructor(readonly request: AskedRequest) {}
 
 	/** Returns the response's receipt or mark, if it has one. */
 	headers(status: number): [string, string][] {

@@ -1,7 +1,6 @@
 // Interceptors that pass the xid through @grpc/grpc-js. They are the entry point `treaty/grpc`, so that the rest of
 // the package loads without that library.
 import * as grpc from '@grpc/grpc-js';
-import { middlewareCompat } from '../compat.js';
 import { conflictHeaders, noteResponse, QUEUE_HEADER } from '../conflict.js';
 import { bindCallback, checkAnswer, currentScope, currentXid, withScope } from '../context.js';
 import { warn } from '../errors.js';
@@ -11,7 +10,7 @@ import { ServiceCall } from '../receipts/call.js';
 import { AskedRequest, Unjoined } from '../receipts/execution.js';
 import { CALL_HEADER, listNoReceipts, READ_ONLY_HEADER, RESULT_HEADERS } from '../receipts/wire.js';
 import { Scope } from '../scope.js';
-import type { Compat } from '../types.js';
+import { checkSettings } from '../settings.js';
 
 // An older server would ignore its option `interceptors`.
 if (!Reflect.get(grpc, 'ServerInterceptingCall')) throw new Error('treaty/grpc needs @grpc/grpc-js 1.10 or later');
@@ -83,7 +82,7 @@ class OutgoingCall extends grpc.InterceptingCall {
 			onReceiveMessage: (message) => this.#asCaller(() => listener?.onReceiveMessage?.(message)),
 			onReceiveStatus: (status) => {
 				const headers = { get: (key: string) => status.metadata.get(key)[0]?.toString() ?? null };
-				noteResponse(scope, { status: httpStatus(status.code), headers });
+				noteResponse(scope, headers);
 				if (!call?.token) return end(status);
 				const isOk = status.code === grpc.status.OK;
 				void call
@@ -115,6 +114,7 @@ class OutgoingCall extends grpc.InterceptingCall {
  * A block waits for each call's status, and rolls back unless each of its streams has ended with OK.
  */
 export function clientInterceptor(): grpc.Interceptor {
+	checkSettings();
 	listNoReceipts();
 	return (options, nextCall) => {
 		const { path } = options.method_definition;
@@ -208,8 +208,6 @@ export interface ServerInterceptorOptions {
 	mayJoin?: readonly string[];
 	/** Limits the wait of the status OK for uncommitted writes. The default is 10,000. */
 	holdMs?: number;
-	/** The client's option of that name, for the handlers' calls and writes. */
-	compat?: Compat;
 }
 
 /**
@@ -217,22 +215,18 @@ export interface ServerInterceptorOptions {
  * It holds the status OK until the call's writes are committed, and sends INTERNAL if they are not. An error after a
  * lock conflict is marked for the caller's `retry()`. List it last.
  */
-export function serverInterceptor({
-	join,
-	mayJoin = [],
-	holdMs = HOLD_MS,
-	compat,
-}: ServerInterceptorOptions): grpc.ServerInterceptor {
+export function serverInterceptor(options: ServerInterceptorOptions): grpc.ServerInterceptor {
+	checkSettings(options);
+	const { join, mayJoin = [], holdMs = HOLD_MS } = options;
 	for (const name of [...join, ...mayJoin]) {
 		if (!/^\/[^/*]+\/[^/*]*$/.test(name))
 			throw new TypeError(`${JSON.stringify(name)} is not of the form /package.Service/Method or /package.Service/`);
 	}
-	const level = middlewareCompat(compat);
 	const warned = new Set<string>();
 
 	function admit(path: string, metadata: grpc.Metadata): Scope | Unjoined | string | undefined {
 		const asked = AskedRequest.parse((key) => metadata.get(key).join(), '', 'RPC', path);
-		const unjoined = asked && new Unjoined(asked, level());
+		const unjoined = asked && new Unjoined(asked);
 		if (unjoined) unjoined.stage = 'cannot join';
 		const isIn = (names: readonly string[]) => names.includes(path) || names.includes(path.replace(/[^/]*$/, ''));
 		const xid = readXid((key) => metadata.get(key).map(String));
@@ -250,7 +244,7 @@ export function serverInterceptor({
 			return unjoined;
 		}
 		if (typeof xid !== 'string') return 'the metadata tx-xid and tx_xid must name one xid, as host:port:number';
-		const scope = new Scope(xid, 'request', level(), asked);
+		const scope = new Scope(xid, 'request', asked);
 		scope.queues = metadata.get(QUEUE_HEADER).includes(xid);
 		return scope;
 	}

@@ -1,6 +1,5 @@
 // The test mode, for unit tests without a coordinator.
 import { randomInt } from 'node:crypto';
-import { implyLevel } from '../compat.js';
 import { RejectedError, RolledBackError } from '../errors.js';
 import { parseObject } from '../json.js';
 import type { Delivery } from '../types.js';
@@ -25,11 +24,10 @@ export interface Recorder {
 }
 
 /**
- * Turns the test mode on for the rest of the process, at the level that TREATY_COORDINATOR_URL selects in production.
- * Call it in the suite's setup file. An explicit level wins. A test gets its own recorder from `withoutCoordinator()`.
+ * Turns the test mode on for the rest of the process.
+ * Call it in the suite's setup file. A test gets its own recorder from `withoutCoordinator()`.
  */
 export function startSuite(): void {
-	implyLevel();
 	if (testMode.suite) return;
 	withoutCoordinator();
 	testMode.suite = testMode.standIn;

@@ -1,5 +1,4 @@
 // What the hooks track in the test mode.
-import { has } from '../compat.js';
 import { currentScope } from '../context.js';
 import { STILL_OPEN, verbOf } from '../hook.js';
 import { classify } from '../pg-text.js';
@@ -22,7 +21,7 @@ export class TestSession {
 		if (classify(sql).opens) {
 			this.end('commit');
 			const scope = currentScope();
-			if (scope?.kind === 'block' && has(scope.compat, 'failsOpenTestTransactions')) this.#block = scope;
+			if (scope?.kind === 'block') this.#block = scope;
 		}
 		if (verb === 'write') this.#finish ??= this.#block?.start(STILL_OPEN);
 	}

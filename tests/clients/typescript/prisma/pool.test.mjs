@@ -85,7 +85,6 @@ await test("Prisma's errors for a lock conflict are recognised", async () => {
 	for (const xid of [waiter, holder]) await treaty.rollback(xid, { waitMs: 60_000 });
 });
 
-// The option 0.6 stays on in the process, so this test comes last.
 await test('more buyers of one row than the pool has connections all succeed', async () => {
 	const [prisma, id, shop] = [clientOfTheGuide(), randomUUID(), new Treaty()];
 	await direct.query('INSERT INTO items (id) VALUES ($1)', [id]);

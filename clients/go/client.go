@@ -130,11 +130,12 @@ func (c *Client) Close() {
 
 func newTransport(config *tls.Config) *http.Transport {
 	return &http.Transport{
-		DialContext:         (&net.Dialer{Timeout: connectTimeout}).DialContext,
-		TLSClientConfig:     config,
-		TLSHandshakeTimeout: responseTimeout,
-		MaxIdleConnsPerHost: 64,
-		IdleConnTimeout:     20 * time.Second,
+		DialContext:           (&net.Dialer{Timeout: connectTimeout}).DialContext,
+		TLSClientConfig:       config,
+		TLSHandshakeTimeout:   responseTimeout,
+		ExpectContinueTimeout: consentTimeout,
+		MaxIdleConnsPerHost:   64,
+		IdleConnTimeout:       20 * time.Second,
 	}
 }
 

@@ -26,6 +26,11 @@ const (
 	backoffFirst    = 50 * time.Millisecond
 	backoffMax      = time.Second
 	bodyMax         = 64 << 20
+
+	// treatyd rejects a body above http_body_max unread, and closes the connection. The failed
+	// write would then hide that answer, so a body of this size waits for the server's consent.
+	consentBytesMin = 64 << 10
+	consentTimeout  = time.Second // a gateway may ignore Expect
 )
 
 // object is a request body. The API treats a nil member as absent.
@@ -177,6 +182,9 @@ func (c *Client) send(ctx context.Context, server, path string, r request, body 
 	if body != nil {
 		method = http.MethodPost
 		header.Set("Content-Type", "application/json")
+	}
+	if len(body) >= consentBytesMin {
+		header.Set("Expect", "100-continue")
 	}
 	if token != "" {
 		header.Set("Authorization", "Bearer "+token)

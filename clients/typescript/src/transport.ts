@@ -20,6 +20,13 @@ import type { TreatyOptions } from './types.js';
 
 const CONNECT_TIMEOUT_MS = 2000;
 const RESPONSE_TIMEOUT_MS = 5000;
+/**
+ * treatyd rejects a body above http_body_max unread, and closes the connection. The failed write would then hide that
+ * answer, so a body of this size waits for the server's consent.
+ */
+const CONSENT_BYTES_MIN = 64 << 10;
+/** A gateway may ignore Expect. */
+const CONSENT_TIMEOUT_MS = 1000;
 
 export interface ApiRequest {
 	/** What the request does, for error messages: "commit of XID". */
@@ -219,6 +226,9 @@ export class Transport {
 		if (payload !== undefined) headers['content-type'] = 'application/json';
 		if (request.idempotencyKey !== undefined) headers['idempotency-key'] = request.idempotencyKey;
 		if (BEGIN_PATHS.includes(request.path)) Object.assign(headers, traceHeaders());
+		const size = Buffer.byteLength(payload ?? '');
+		const needsConsent = size >= CONSENT_BYTES_MIN;
+		if (needsConsent) Object.assign(headers, { expect: '100-continue', 'content-length': size });
 		const secure = origin.startsWith('https:');
 		const outgoing = (secure ? https : http).request(`${origin}/api/v1/${request.path}`, {
 			method: payload === undefined ? 'GET' : 'POST',
@@ -231,8 +241,14 @@ export class Transport {
 			const expire = (ms: number, what: string) =>
 				setTimeout(() => outgoing.destroy(new Error(`no ${what} ${origin} within ${ms} ms`)), ms);
 			let timer = expire(CONNECT_TIMEOUT_MS, 'connection to');
+			let consentTimer: NodeJS.Timeout | undefined;
+			const sendBody = () => {
+				if (!outgoing.writableEnded) outgoing.end(payload);
+			};
 			const finish = (attempt: Attempt) => {
 				clearTimeout(timer);
+				clearTimeout(consentTimer);
+				if (!outgoing.writableEnded) outgoing.destroy();
 				resolve(attempt);
 			};
 			const fail = (error: Error) => finish({ status: undefined, error, sent });
@@ -240,6 +256,7 @@ export class Transport {
 				sent = true;
 				clearTimeout(timer);
 				timer = expire(RESPONSE_TIMEOUT_MS + (request.waitMs ?? 0), 'response from');
+				if (needsConsent) consentTimer = setTimeout(sendBody, CONSENT_TIMEOUT_MS);
 			};
 			outgoing.on('error', fail);
 			outgoing.on('socket', (socket) => {
@@ -254,7 +271,8 @@ export class Transport {
 					finish({ status: response.statusCode ?? 500, headers: response.headers, body: parseObject(text) }),
 				);
 			});
-			outgoing.end(payload);
+			if (needsConsent) outgoing.on('continue', sendBody);
+			else sendBody();
 		});
 	}
 }

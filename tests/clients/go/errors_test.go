@@ -40,6 +40,18 @@ func TestABlockWrapsADriversConflictButNotTheApplicationsError(t *testing.T) {
 	})
 }
 
+func TestABodyAboveTheLimitIsRejectedWithThatLimit(t *testing.T) {
+	client := newClient()
+	message := treaty.Message{Name: "export", Deliveries: []treaty.Delivery{{To: nowhere(), Data: strings.Repeat("x", 16<<20)}}}
+	for range 10 { // a failed write and the response would race
+		_, err := client.Publish(background, message)
+		failsWith(t, err, treaty.ErrRejected, "at most 1048576 bytes")
+	}
+	// The coordinator reads a large body within the limit.
+	_, err := client.Begin(background, strings.Repeat("x", 512<<10), treaty.TxOptions{})
+	failsWith(t, err, treaty.ErrRejected, "name")
+}
+
 // localTx is a local transaction of either hook.
 type localTx struct {
 	exec     func(ctx context.Context, query string)

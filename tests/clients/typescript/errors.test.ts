@@ -23,6 +23,15 @@ await test("a driver's conflict becomes a cause, but the application's error pas
 	await assert.rejects(treaty.transaction('outer', joined), { name: 'RolledBackError' });
 });
 
+await test('a body above the limit is rejected with that limit', async () => {
+	const deliveries = [{ to: 'msg:reports', data: 'x'.repeat(16 << 20) }];
+	// A failed write and the response would race.
+	for (let i = 0; i < 10; i++)
+		await assert.rejects(treaty.publish('export', deliveries), { kind: 'rejected', message: /at most 1048576 bytes/ });
+	// The coordinator reads a large body within the limit.
+	await assert.rejects(treaty.begin('x'.repeat(512 << 10)), { kind: 'rejected', message: /name/ });
+});
+
 interface Connection {
 	query(sql: string): PromiseLike<unknown>;
 	end(): Promise<unknown>;

@@ -95,7 +95,7 @@ void install_summary_print(struct cli *c, const struct install_summary *s)
 	if (!s->has_service_role)
 		buf_put_text(
 			&c->out,
-			"To refuse a service's writes that have no xid, install with --service-role ROLE.\n");
+			"To refuse writes without an xid, give --service-role ROLE for each service that connects directly.\n");
 	buf_put_text(
 		&c->out,
 		"Next: start \"treaty agent\", and give each service TREATY_COORDINATOR_URL.\n");

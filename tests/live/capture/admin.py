@@ -461,13 +461,15 @@ def test_the_manual_removes_treaty_without_a_trace(w):
     # This rollback runs DDL, because its admin cannot set session_replication_role.
     db.joined(xid := w.begin()).sql(DEBIT + "; DELETE FROM account WHERE id = 2")
     w.finish(xid, "rollback")
-    db.set_reads("DEFAULT")  # the guide's settings are for all databases
     db.root.sql("ALTER ROLE app SET treaty.strict = on; ALTER ROLE app SET treaty.reads = 'wait'")
     tables = "SELECT count(*) FROM pg_tables WHERE tablename ~ '^(undo_log|barrier)'"
     check_equal("Treaty's tables", db.root.sql(tables), "5")
 
     db.stop()
-    w.tc.good("at", "uninstall", db.admin_dsn)
+    done = w.tc.treaty("at", "uninstall", db.admin_dsn)
+    check("the uninstall", done.returncode == 0, done)
+    for statement in re.findall("ask a superuser to run: (.*)", done.stderr):  # the service role's settings
+        db.root.sql(statement)
     for statement in manual("operate/install.md", "## Remove Treaty"):
         db.root.sql(statement.replace("ROLE shop", "ROLE app"))
     check_equal("the schema and the settings", schema(), before)

@@ -20,7 +20,7 @@ import time
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
-from capture_world import OUTSIDE, Session, check, check_equal, main, output, threads, until
+from capture_world import Session, check, check_equal, main, output, threads, until
 from load import COMMITTED, FORGOTTEN, Coordinator, Link, Workers
 
 SECONDS, SEED = float(os.environ.get("SECONDS", 25)), int(os.environ.get("SEED", 1))
@@ -267,7 +267,7 @@ class Books:
         return step
 
     def direct_client(self, db):
-        link = Link(db.dsn, **OUTSIDE)
+        link = Link(db.dsn)
 
         def step(rng):
             statements = posting(rng, rng.randint(1, 99)) if rng.random() < 0.25 else change(rng)
@@ -278,7 +278,7 @@ class Books:
 
     def inspector(self, db):
         """A later cascade could remove the rows that broke a rule, so the end is too late to look."""
-        link = Link(db.dsn, **OUTSIDE)
+        link = Link(db.dsn)
 
         def step(rng):
             answer = link.attempt(BROKEN_RULES)

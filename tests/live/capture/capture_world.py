@@ -6,10 +6,10 @@
     db.joined(xid).sql("INSERT INTO t VALUES (1)")
     w.finish(xid, "rollback")
 
-The tables belong to the role `app`, which is no superuser, and which the proxy uses too.
+The tables belong to the role `app`, which is no superuser, and which the proxy, the agent and jobs use too.
+Its member `service` is the service role, for a Library, unless the install has --no-wait-reads.
 With managed=True the admin is no superuser either, so it cannot set session_replication_role.
-An install makes `app` a service role, unless it has --no-wait-reads.
-With CAPTURE_NATIVE=yes it has the extension, unless its own options decide that.
+With CAPTURE_NATIVE=yes an install has the extension, unless its own options decide that.
 """
 
 import itertools
@@ -33,7 +33,6 @@ __all__ = [
     "NATIVE",
     "NATIVE_OPTIONS",
     "OFFSET",
-    "OUTSIDE",
     "Agent",
     "Answer",
     "CaptureWorld",
@@ -51,7 +50,6 @@ __all__ = [
 
 ENVIRONMENT = {**os.environ, "PATH": os.path.dirname(sys.argv[4]) + os.pathsep + os.environ["PATH"]}
 NATIVE_OPTIONS = native_options(sys.argv[3])
-OUTSIDE = {"treaty.strict": "off"}  # for the session of a job or migration that has the service's role
 threads = ThreadPoolExecutor(32)
 
 
@@ -106,7 +104,7 @@ class Library:
     def __init__(self, db, dsn=None):
         self.xid = None
         self.shell = subprocess.Popen(
-            [os.environ["CAPTURE_SHELL"], db.w.coordinator, dsn or db.dsn],
+            [os.environ["CAPTURE_SHELL"], db.w.coordinator, dsn or db.service_dsn],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
@@ -153,13 +151,14 @@ class Database:
     def __init__(self, world, name, admin):
         self.w, self.name = world, name
         self.dsn, self.admin_dsn = world.dsn_of("app", name), world.dsn_of(admin, name)
+        self.service_dsn = world.dsn_of("service", name)
         self.root = Session(world.dsn_of("treaty", name))
         self.proxy = None
 
     def install(self, *options):
         argv = ["at", "install", self.admin_dsn, "--grant", "app", *options]
         if "--no-wait-reads" not in options:
-            argv += ["--service-role", "app"]
+            argv += ["--service-role", "service"]
         if not any("-native" in option for option in options):
             argv += NATIVE_OPTIONS
         # A managed service lets its admin create event triggers, which PostgreSQL itself does not.
@@ -177,8 +176,8 @@ class Database:
         self.proxied = with_port(self.dsn, self.proxy.ports["postgresql"])
 
     def direct(self, dsn=None):
-        """A session that may write outside, or join as a package does. Its scans wait only if the test sends the probes."""
-        return Session(dsn or self.dsn, **OUTSIDE, **{"treaty.probes": "on"})
+        """A session that may join as a package does. Its scans wait only if the test sends the probes."""
+        return Session(dsn or self.dsn, **{"treaty.inherits": "on", "treaty.probes": "on"})
 
     def admin(self):
         return Session(self.admin_dsn)
@@ -238,7 +237,9 @@ class CaptureWorld(ProxyWorld):
         super().__init__(source, treatyd, treaty, proxy_program, kinds=kinds)
         self.numbers = itertools.count(1)
         self.root = Session(self.dsn["postgresql"])
-        self.root.sql("CREATE ROLE app LOGIN; CREATE ROLE managed LOGIN IN ROLE app")
+        self.root.sql(
+            "CREATE ROLE app LOGIN; CREATE ROLE managed LOGIN IN ROLE app; CREATE ROLE service LOGIN IN ROLE app"
+        )
         self.version = int(self.root.sql("SHOW server_version_num")) // 10000
         self.bin = self.root.sql("SELECT setting FROM pg_config WHERE name = 'BINDIR'")
 

@@ -42,7 +42,7 @@ def read_beside_a_rollback(db: Database, reader: Library | Session) -> str:
 
 
 def check_reads(db: Database, expected: str) -> None:
-    for reader in Library(db), Session(db.proxied):
+    for reader in Library(db, db.dsn), Session(db.proxied):
         with closing(reader):
             check_equal(f"the read of a {type(reader).__name__}", read_beside_a_rollback(db, reader), expected)
 

@@ -278,15 +278,17 @@ def test_only_a_server_that_an_agent_has_seen_accepts_branches(w):
 
 def test_a_strict_role_writes_only_with_a_context(w):
     db, xid = served(w), w.begin()
-    session = Session(db.dsn, **{"treaty.probes": "on"})
+    session = db.direct(db.service_dsn)
     for text in "UPDATE t SET n = 1", "INSERT INTO log VALUES (1)", "DELETE FROM t", "TRUNCATE log":
         session.fails(text, "0A000", "treaty.strict")
     session.sql("BEGIN; SET LOCAL treaty.strict = off; INSERT INTO log VALUES (1); COMMIT")
     session.sql("BEGIN; INSERT INTO barrier VALUES ('g'); INSERT INTO log VALUES (2); COMMIT")
     session.fails("INSERT INTO log VALUES (3)", "0A000", "treaty.strict")
     db.root.sql("INSERT INTO log VALUES (4)")
+    db.stop()
+    db.proxy = Agent(w, SimpleNamespace(dsn=db.service_dsn))  # as the strict role
     write(w, session, xid, "DELETE FROM log")
-    w.finish(xid, "rollback")  # the agent has the strict role too
+    w.finish(xid, "rollback")
     check_equal("the rows", session.sql("SELECT n FROM log ORDER BY n"), "1\n2\n4")
     db.stop()
 

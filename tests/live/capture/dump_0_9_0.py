@@ -60,7 +60,7 @@ def restored(w: CaptureWorld) -> Database:
     db: Database = restore(w, path)
     w.root.sql("ALTER ROLE managed NOSUPERUSER")
     for setting in "strict = on", "reads = wait":  # a dump lacks those that the install made
-        db.root.sql(f"ALTER ROLE app IN DATABASE {db.name} SET treaty.{setting}")
+        db.root.sql(f"ALTER ROLE service IN DATABASE {db.name} SET treaty.{setting}")
     check_equal("the fixture's version", db.root.sql("SELECT treaty_at.version()"), "5")
     check_equal("the fixture has a floor", db.root.sql("SELECT count(holding) > 0 FROM treaty_at.floor"), "t")
     return db

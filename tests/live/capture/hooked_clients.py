@@ -28,7 +28,8 @@ class Setup:
     def __init__(self, w: Any) -> None:
         self.w, self.library = w, native_library(sys.argv[3])
         self.db = w.database(SCHEMA, "--native-library", self.library, serve=False)
-        self.db.root.sql(f"ALTER ROLE app IN DATABASE {self.db.name} SET log_statement = 'all'")
+        for role in "app", "service":
+            self.db.root.sql(f"ALTER ROLE {role} IN DATABASE {self.db.name} SET log_statement = 'all'")
         self.db.serve()
         self.log = Path(w.root.sql("SHOW data_directory")).with_name("log")
 

@@ -19,13 +19,13 @@ FORGOTTEN = "forgotten"  # a crash of the coordinator may lose a transaction tha
 class Link:
     """A connection that is opened on demand. A lost one answers 08006, and a silent one fails the test."""
 
-    def __init__(self, dsn, **settings):
-        self.dsn, self.settings, self.session = dsn, settings, None
+    def __init__(self, dsn):
+        self.dsn, self.session = dsn, None
 
     def attempt(self, text):
         try:
             if not self.session:
-                self.session = Session(self.dsn, **self.settings)
+                self.session = Session(self.dsn)
                 greeting = Answer(self.session.greeting)
                 if greeting.error:
                     self.close()

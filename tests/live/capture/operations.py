@@ -742,7 +742,7 @@ def test_no_xid_leaks_through_pgbouncer_in_transaction_mode(w):
 
 
 def test_the_printed_script_installs_and_can_be_repeated(w):
-    script = w.tc.good("at", "install", "--sql", "--grant", "app", "--service-role", "app", *NATIVE_OPTIONS)
+    script = w.tc.good("at", "install", "--sql", "--grant", "app", "--service-role", "service", *NATIVE_OPTIONS)
     for options in (("-1",), ()):
         db = w.database(SCHEMA, install=False, serve=False)
         before = rows(db)

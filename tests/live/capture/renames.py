@@ -7,7 +7,7 @@ usage: renames.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 import itertools
 import os
 
-from capture_world import OUTSIDE, Agent, Session, check, check_equal, main, until
+from capture_world import Agent, Session, check, check_equal, main, until
 from load import Link, Workers
 
 SCHEMA = """CREATE SCHEMA club; SET search_path = club;
@@ -201,7 +201,7 @@ def test_renames_under_load_keep_the_books(w):
         w.finish(xid, "commit" if commits else "rollback")
         sales.extend([1] * commits)
 
-    for direct, proxied in [(Link(db.dsn, **OUTSIDE), Link(db.proxied)) for _ in range(3)]:
+    for direct, proxied in [(Link(db.dsn), Link(db.proxied)) for _ in range(3)]:
         workers.add(lambda rng, link=direct: visits.append(visit(link, rng)))
         workers.add(lambda rng, link=proxied: sell(link, rng))
     migrator = db.direct()

@@ -9,7 +9,7 @@ import time
 from collections import Counter
 from functools import partial
 
-from capture_world import NATIVE_OPTIONS, OUTSIDE, check, check_equal, main, until
+from capture_world import NATIVE_OPTIONS, check, check_equal, main, until
 from fixture import Process
 from load import COMMITTED, ROLLED_BACK, Coordinator, Link, Workers
 
@@ -31,7 +31,7 @@ SEATA_UNDO_LOG = """
 
 def start(db, verb, *options):
     """`treaty at install` or `treaty at uninstall`, in the background."""
-    setup = ["--grant", "app", "--service-role", "app", *NATIVE_OPTIONS] if verb == "install" else []
+    setup = ["--grant", "app", "--service-role", "service", *NATIVE_OPTIONS] if verb == "install" else []
     return Process(
         [db.w.tc.program, "at", verb, db.admin_dsn, *setup, *options], f"{db.w.folder}/{db.name}-{verb}.log"
     ).start()
@@ -68,7 +68,7 @@ class Bank:
         for _ in range(3):
             self.workers.add(partial(self.transfer, Link(db.proxied)))
         for kind, dsn in ("proxied", db.proxied), ("proxied", db.proxied), ("direct", db.dsn):
-            self.workers.add(partial(self.deposit, kind, Link(dsn, **(OUTSIDE if kind == "direct" else {}))))
+            self.workers.add(partial(self.deposit, kind, Link(dsn)))
 
     def post(self, rng, kind, link, xid, account, amount):
         """Returns the entry, or None after an error. Only a global transaction can take back half of it."""

@@ -104,16 +104,8 @@ static bool install_native(const char *admin_dsn)
 
 static bool install_as(const char *admin_dsn)
 {
-	static const char set_reads[] =
-		"DO $$ BEGIN EXECUTE format('ALTER ROLE treaty IN DATABASE %I "
-		"SET treaty.reads = wait', current_database()); END $$";
-
-	if (level_is_native() && !install_native(admin_dsn))
-		return false;
-	if (!level_reads_wait())
-		return run_cli("at", "install", admin_dsn, NULL);
-	return run_cli("at", "install", admin_dsn, "--wait-reads") &&
-	       run_on_new_connection(admin_dsn, set_reads);
+	return (!level_is_native() || install_native(admin_dsn)) &&
+	       run_cli("at", "install", admin_dsn, NULL);
 }
 
 bool captured_install(const char *dsn, enum captured how)
@@ -185,7 +177,7 @@ const char *captured_refusal(const char *sql, bool proxied)
 		    !(refusals[i].unless &&
 		      matches_pattern(sql, refusals[i].unless)))
 			return refusals[i].reason;
-	if (level_reads_wait() && !level_is_native() &&
+	if (!level_is_native() &&
 	    matches_pattern(sql, STATEMENT "COPY [^;]* TO STDOUT"))
 		return "COPY to the client while reads wait";
 	return NULL;

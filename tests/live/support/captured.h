@@ -19,7 +19,7 @@ enum captured captured_of_option(const char *argument);
 const char *captured_option(enum captured how);
 
 /* Runs `treaty at install`, at most once for a server. The user of `dsn` is a superuser
- * and owns the tables. Its new sessions have reads that wait, unless level.h says no.
+ * and owns the tables. A proxy and the test's own writes use it, so it is no service role.
  * False, with the reason on standard error, if it fails. */
 bool captured_install(const char *dsn, enum captured how);
 

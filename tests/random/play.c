@@ -229,22 +229,52 @@ static bool is_luck(const char *sql, const struct answer *a,
 	       strcmp(a->rc == OK ? b->sqlstate : a->sqlstate, "23505") == 0;
 }
 
+/* Whether the error names a foreign key with ON DELETE RESTRICT. */
+static bool violates_restrict(struct round *r, struct answer *failed)
+{
+	static const char before[] = "violates foreign key constraint \"";
+	const char *name = strstr(buf_text(&failed->said), before);
+	struct buf sql, rows;
+	bool restricts;
+
+	if (!name)
+		return false;
+	name += strlen(before);
+	buf_init(&sql, &mem_heap);
+	buf_init(&rows, &mem_heap);
+	buf_printf(
+		&sql,
+		"SELECT 1 FROM pg_constraint WHERE conname = '%.*s' AND confdeltype = 'r'",
+		(int)strcspn(name, "\""), name);
+	REQUIRE(eye_run(&r->p->sides.twin_eye, buf_text(&sql), &rows));
+	restricts = rows.len > 0;
+	buf_fini(&rows);
+	buf_fini(&sql);
+	return restricts;
+}
+
 /* PostgreSQL runs foreign key actions in the order in which the plan finds the rows, and
  * Treaty's condition on the imaged keys can change the plan of a join. A row that SET
  * DEFAULT leaves without a parent fails the statement unless a cascade deletes it first.
- * So does a row that RESTRICT protects. Capture changes no statement, so there the excuse
- * can be that wide; the two sides' rows still move apart as their pages are reused. */
-static bool is_row_order(const struct round *r, const struct case_step *step,
-			 const struct answer *a, const struct answer *b)
+ * So does a row that RESTRICT protects. That is excused only under capture, which changes
+ * no statement, but whose rows move apart from the twin's as their pages are reused. */
+static enum excuse row_order_excuse(struct round *r,
+				    const struct case_step *step,
+				    struct answer *a, struct answer *b)
 {
 	const uint64_t needs =
-		TRAIT_BIT(TRAIT_DELETE_JOIN) | TRAIT_BIT(TRAIT_CASCADE) |
-		(r->p->sides.captured ? 0 : TRAIT_BIT(TRAIT_SET_DEFAULT));
+		TRAIT_BIT(TRAIT_DELETE_JOIN) | TRAIT_BIT(TRAIT_CASCADE);
+	struct answer *failed = a->rc == OK ? b : a;
 
-	return r->c->dialect == DIALECT_POSTGRES &&
-	       (step->traits & needs) == needs &&
-	       (a->rc == OK) != (b->rc == OK) &&
-	       strcmp(a->rc == OK ? b->sqlstate : a->sqlstate, "23503") == 0;
+	if (r->c->dialect != DIALECT_POSTGRES ||
+	    (step->traits & needs) != needs || (a->rc == OK) == (b->rc == OK) ||
+	    strcmp(failed->sqlstate, "23503") != 0)
+		return EXCUSE_NONE;
+	if (r->p->sides.captured && violates_restrict(r, failed))
+		return EXCUSE_RESTRICT_ORDER;
+	return step->traits & TRAIT_BIT(TRAIT_SET_DEFAULT)
+		       ? EXCUSE_SET_DEFAULT_ORDER
+		       : EXCUSE_NONE;
 }
 
 /* If a statement violates an immediate and a deferred foreign key, SQLite 3.40 may
@@ -269,6 +299,7 @@ static bool is_stale_violation(const struct round *r, size_t i,
 static void ask_twin(struct round *r, size_t i)
 {
 	const struct case_step *step = &r->c->steps[i];
+	enum excuse excuse;
 	struct answer twin;
 
 	leave_keys_out(r, i);
@@ -276,9 +307,14 @@ static void ask_twin(struct round *r, size_t i)
 	sides_ask_twin(&r->p->sides, step, &twin);
 	if (r->c->masks_keys)
 		mask_keys(&twin.rows);
-	if (is_luck(step->sql, &r->answers[i], &twin) ||
-	    is_row_order(r, step, &r->answers[i], &twin) ||
-	    is_stale_violation(r, i, &twin)) {
+	if (is_luck(step->sql, &r->answers[i], &twin))
+		excuse = EXCUSE_WITH_ORDER;
+	else if (is_stale_violation(r, i, &twin))
+		excuse = EXCUSE_STALE_VIOLATION;
+	else
+		excuse = row_order_excuse(r, step, &r->answers[i], &twin);
+	if (excuse != EXCUSE_NONE) {
+		r->p->tally.excuses[excuse] += !r->p->reducing;
 		r->twin_diverged = true;
 	} else if (!same_answer(step, &r->answers[i], &twin)) {
 		put_unbound(r->why, step->sql);

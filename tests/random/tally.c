@@ -72,6 +72,21 @@ static void print_row(const char *name, const struct tally_row *row)
 
 void tally_print(const struct tally *t)
 {
+	static const char *const excuses[EXCUSES] = {
+		[EXCUSE_WITH_ORDER] = "the order of a WITH's writes",
+		[EXCUSE_SET_DEFAULT_ORDER] =
+			"the order of a cascade and SET DEFAULT",
+		[EXCUSE_RESTRICT_ORDER] = "the order of a cascade and RESTRICT",
+		[EXCUSE_STALE_VIOLATION] = "SQLite's stale count of violations",
+		[EXCUSE_HIDDEN_MIGRATION] =
+			"a migration that the snapshot hides",
+		[EXCUSE_REWRITTEN_TABLE] = "an upsert into a rewritten table",
+		[EXCUSE_RETRY_AFTER_MIGRATION] =
+			"the parser's conflict after a migration",
+		[EXCUSE_YOUNGER_TABLE] =
+			"a table that is younger than InnoDB's snapshot",
+	};
+
 	printf("%-20s %8s %9s %8s %9s %8s\n", "statements", "accepted",
 	       "with rows", "failed", "conflicts", "refused");
 	print_row("all", &t->all);
@@ -80,6 +95,9 @@ void tally_print(const struct tally *t)
 	for (size_t i = 0; i < t->n_refusals; i++)
 		printf("%6lu  %s\n        %s\n", t->refusals[i].n,
 		       t->refusals[i].why, t->refusals[i].example);
+	printf("statements excused for\n");
+	for (unsigned i = EXCUSE_NONE + 1; i < EXCUSES; i++)
+		printf("%6lu  %s\n", t->excuses[i], excuses[i]);
 	printf("%lu cases also replayed serially; %lu cases whose twin diverged\n",
 	       t->replayed, t->twin_diverged);
 }

@@ -11,10 +11,25 @@ struct tally_row {
 	unsigned long failed, conflicts, refused;
 };
 
+/* The differences from the twin that do not fail a case. */
+enum excuse {
+	EXCUSE_NONE,
+	EXCUSE_WITH_ORDER,
+	EXCUSE_SET_DEFAULT_ORDER,
+	EXCUSE_RESTRICT_ORDER,
+	EXCUSE_STALE_VIOLATION,
+	EXCUSE_HIDDEN_MIGRATION,
+	EXCUSE_REWRITTEN_TABLE,
+	EXCUSE_RETRY_AFTER_MIGRATION,
+	EXCUSE_YOUNGER_TABLE,
+	EXCUSES
+};
+
 struct tally {
 	struct tally_row all, traits[TRAITS];
 	unsigned long twin_diverged; /* cases */
 	unsigned long replayed; /* cases compared with a serial replay too */
+	unsigned long excuses[EXCUSES]; /* statements */
 	struct {
 		char why[160], example[300];
 		unsigned long n;

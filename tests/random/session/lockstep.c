@@ -29,6 +29,7 @@ struct lockstep {
 		bool open;
 		bool abandoned; /* its remaining steps are skipped */
 		bool migrated;
+		bool rewritten; /* a migration has rewritten job meanwhile */
 		bool hides_write;
 	} local;
 	bool ran, succeeded; /* the last statement, on both sides */
@@ -254,6 +255,31 @@ static bool hides_write(const struct lockstep *l, const struct case_step *step)
 		strstr(step->sql, "prio = job.prio"));
 }
 
+static bool count_excuse(struct lockstep *l, enum excuse excuse)
+{
+	l->play->tally.excuses[excuse] += !l->play->reducing;
+	return true;
+}
+
+/* Whether a migration explains a conflict that no rival has caused. */
+static bool excuses_conflict(struct lockstep *l, const char *sql,
+			     const char *said)
+{
+	/* Capture cannot tell what a migration after an old snapshot has done. */
+	if (l->sides->captured && l->local.migrated &&
+	    strstr(said, "since the snapshot"))
+		return count_excuse(l, EXCUSE_HIDDEN_MIGRATION);
+	/* The server itself fails an upsert there if the table was rewritten. */
+	if (l->sides->captured && l->local.rewritten &&
+	    strstr(sql, "INSERT INTO job ") && strstr(sql, " ON CONFLICT ") &&
+	    strstr(said, "could not serialize"))
+		return count_excuse(l, EXCUSE_REWRITTEN_TABLE);
+	if (!l->local.open || l->retries == 0)
+		return false;
+	l->retries--;
+	return count_excuse(l, EXCUSE_RETRY_AFTER_MIGRATION);
+}
+
 /* Returns whether the error is Treaty's own, and fails the case if it has no excuse. */
 static bool check_rejection(struct lockstep *l, const struct script_step *step,
 			    struct answer *a)
@@ -270,20 +296,14 @@ static bool check_rejection(struct lockstep *l, const struct script_step *step,
 			   l->local.hides_write);
 	} else if (a->rc == TREATY_E_CONFLICT || a->rc == TREATY_E_TIMEOUT ||
 		   strcmp(a->sqlstate, "40001") == 0) {
-		allowed = l->rival &&
-			  strstr(buf_text(&a->said), "global transaction");
-		/* Capture cannot tell what a migration after an old snapshot has done. The
-		 * server itself fails an upsert there if the table was rewritten. */
-		allowed |= l->sides->captured && l->local.migrated &&
-			   (strstr(buf_text(&a->said), "since the snapshot") ||
-			    strstr(buf_text(&a->said), "could not serialize"));
-		if (!allowed && l->local.open && l->retries > 0) {
-			l->retries--;
-			allowed = true;
-		}
+		const char *said = buf_text(&a->said);
+
+		allowed = (l->rival && strstr(said, "global transaction")) ||
+			  excuses_conflict(l, sql->sql, said);
 	} else {
 		/* InnoDB cannot read an image from a table that is younger than the snapshot. */
-		return l->local.migrated && a->native == ER_TABLE_DEF_CHANGED;
+		return l->local.migrated && a->native == ER_TABLE_DEF_CHANGED &&
+		       count_excuse(l, EXCUSE_YOUNGER_TABLE);
 	}
 	if (!allowed) {
 		put_unbound(l->why, sql->sql);
@@ -488,6 +508,8 @@ static void run_migration(struct lockstep *l, enum migration m)
 	fixture_run(&s->twin_eye, "%s", sql);
 	l->migrated |= MIGRATION_BIT(m);
 	l->local.migrated = l->local.open;
+	l->local.rewritten |= l->local.open && (m == MIGRATION_WIDEN_INTEGER ||
+						m == MIGRATION_WIDEN_DECIMAL);
 	if (s->captured)
 		return;
 	l->retries += postgres || l->local.open;

@@ -6,4 +6,9 @@ foreach(program anomalies banks order_entry)
     set_tests_properties(isolation/${program}_${kind} PROPERTIES
                          LABELS clients TIMEOUT 900 REQUIRED_FILES ${CMAKE_CURRENT_SOURCE_DIR})
   endforeach()
+  add_test(NAME isolation/${program}_native
+           COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/run ${treaty_BINARY_DIR} ${program} postgresql)
+  set_tests_properties(isolation/${program}_native PROPERTIES
+                       LABELS clients TIMEOUT 900 REQUIRED_FILES ${CMAKE_CURRENT_SOURCE_DIR}
+                       ENVIRONMENT CAPTURE_NATIVE=yes)
 endforeach()

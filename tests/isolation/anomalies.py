@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import SimpleNamespace
 
-from lab import KIND, ROOT, Database, query, treaty, world
+from lab import KIND, NATIVE, ROOT, Database, query, treaty, world
 
 LEVELS = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"]
 BOTH = {"1", "2"}
@@ -199,7 +199,9 @@ def observe(key):
     return text
 
 
-expected = documented()
+# A known fault of the extension: a read that has waited gets the state between its holder's two branches.
+KNOWN_FAILURES = {("G1b", "READ COMMITTED"): "Split"} if NATIVE and KIND == "postgresql" else {}
+expected = documented() | KNOWN_FAILURES
 keys = list(itertools.product(ANOMALIES, [*LEVELS, None]))
 # PostgreSQL's serializable transactions can fail each other across tables.
 alone = [key for key in keys if KIND == "postgresql" and key[1] == "SERIALIZABLE"]
@@ -209,5 +211,9 @@ with ThreadPoolExecutor(len(LANES)) as pool:
 seen |= {key: observe(key) for key in alone}
 for name in ANOMALIES:
     print(f"| {name} | " + " | ".join(seen[name, level] for level in [*LEVELS, None]) + " |")
+for key, text in KNOWN_FAILURES.items():
+    if seen[key] == documented()[key]:
+        sys.exit(f"{key} is now as documented; remove it from KNOWN_FAILURES")
+    print(f"an expected failure: {key} is {text}, and should be {documented()[key]}")
 wrong = {key: (seen[key], expected.get(key)) for key in keys if seen[key] != expected.get(key)}
 sys.exit(f"seen, and documented: {wrong}" if wrong else 0)

@@ -11,15 +11,27 @@ from urllib.parse import urlsplit
 import sqlalchemy
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "clients"))
-from world import LONG, NEWEST, ROOT, Process, Shell, World, free_port, native_options, output, until  # noqa: E402
+from world import LONG, NATIVE, ROOT, Process, Shell, World, free_port, native_options, output, until  # noqa: E402
 
-__all__ = ["KIND", "LONG", "ROOT", "SEED", "Database", "await_decisions", "query", "run_clients", "treaty", "world"]
+__all__ = [
+    "KIND",
+    "LONG",
+    "NATIVE",
+    "ROOT",
+    "SEED",
+    "Database",
+    "await_decisions",
+    "query",
+    "run_clients",
+    "treaty",
+    "world",
+]
 
 KIND, SEED = sys.argv[2], int(os.environ.get("SEED", random.randrange(10**6)))
 FROZEN_S = 45  # below MySQL's lock wait timeout, which would end a cycle by itself
 
 world = World(sys.argv[1])
-os.environ.update(TREATY_COMPAT=NEWEST, TREATY_SERVER=world.tc.url, TREATY_TOKEN_FILE=world.folder + "/token")
+os.environ.update(TREATY_COORDINATOR_URL=world.tc.url, TREATY_TOKEN_FILE=world.folder + "/token")
 import treaty  # noqa: E402
 import treaty.sqlalchemy  # noqa: E402
 
@@ -35,10 +47,10 @@ class Database:
         server, log = world.urls[KIND].rpartition("/")[0], f"{world.folder}/{name}.log"
         world.sql[KIND](f"CREATE DATABASE {name}" + " OWNER shop" * (KIND == "postgresql"))
         self.admin = Shell(f"{server}/{name}")
+        env, cli = {"PATH": world.build + "/bin" + os.pathsep + os.environ["PATH"]}, world.build + "/bin/treaty"
         if KIND == "postgresql":
             self.admin(";\n".join(["SET ROLE shop", *schema, "RESET ROLE", "ANALYZE"]))
             self.url = f"postgresql+psycopg://shop@{urlsplit(server).netloc.partition('@')[2]}/{name}"
-            env, cli = {"PATH": world.build + "/bin" + os.pathsep + os.environ["PATH"]}, world.build + "/bin/treaty"
             options = "--grant", "agent", "--service-role", "shop", *native_options(cli)
             output(cli, "at", "install", self.admin.url, *options, env=env)
             url = self.admin.url.replace("treaty@", "agent@")
@@ -49,9 +61,8 @@ class Database:
             port = free_port()
             self.url = f"mysql+pymysql://treaty:treaty@127.0.0.1:{port}/{name}"
             options = ["--listen", f"mysql://127.0.0.1:{port}", "--database", self.admin.url, "--application", name]
-            options += ["--coordinator", world.tc.address, "--strict", "--wait-keys"]
-            proxy = Process([world.build + "/proxy/treaty-proxy", *options], log, {"TREATY_COMPAT": NEWEST})
-            proxy.start().listening(port)
+            options += ["--coordinator", world.tc.address]
+            Process([cli, "proxy", *options], log, env).start().listening(port)
 
     def connect(self, isolation=None):
         with self.lock:

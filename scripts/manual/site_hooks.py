@@ -2,7 +2,6 @@
 
 docs/README.md supplies the navigation. A linked man page, or a linked file outside docs/,
 becomes a page below source/, so MkDocs checks those links and their anchors too.
-Each line of redirects.txt becomes a redirect.
 """
 
 import os
@@ -17,15 +16,6 @@ HERE = Path(__file__).resolve().parent
 # Code matches first, so that brackets in it are not taken for a link.
 LINK = re.compile(r"^ *```.*?^ *```|`[^`\n]*`|\]\((?P<path>[^)\s#:]+)(?P<anchor>#[^)\s]*)?\)", re.M | re.S)
 IMAGES = (".png", ".svg")
-REDIRECT = """<!doctype html>
-<html lang="en">
-<meta charset="utf-8">
-<title>This page has moved</title>
-<script>location.replace("{page}" + (location.hash || "{anchor}"))</script>
-<noscript><meta http-equiv="refresh" content="0; url={page}{anchor}"></noscript>
-<p>This page has <a href="{page}{anchor}">moved</a>.</p>
-</html>
-"""
 
 
 def site_path(path: Path, docs: Path) -> str:
@@ -132,12 +122,3 @@ def on_page_content(html: str, page: Any, **_: Any) -> str:
             'mermaid.run({querySelector: ".diagram"})</script>'
         )
     return html
-
-
-def on_post_build(config: Any) -> None:
-    site = Path(config.site_dir)
-    for old, new, anchor in re.findall(r"^(\S+)\.md +(\S+)\.md(#\S+)?$", (HERE / "redirects.txt").read_text(), re.M):
-        path = site / f"{old}.html"
-        page = os.path.relpath(site / f"{'index' if new == 'README' else new}.html", path.parent)
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(REDIRECT.format(page=page, anchor=anchor), "utf-8")

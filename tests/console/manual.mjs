@@ -1,6 +1,6 @@
 /*
  * The manual's site builds, and works from files without a network: its search, its navigation
- * on a phone, its redirects and every diagram. A broken link or anchor fails the build.
+ * on a phone, and every diagram. A broken link or anchor fails the build.
  *
  *     node manual.mjs CONSOLE_OUT SOURCE TOOLS
  */
@@ -61,16 +61,6 @@ try {
 		diagrams += count;
 	}
 	assert.ok(diagrams > 0);
-
-	const redirects = [...readFileSync(join(source, 'scripts/manual/redirects.txt'), 'utf8').matchAll(/^(\w\S*) +(\S+)$/gm)];
-	assert.ok(redirects.length > 0);
-	const address = (page) => `${base}/${page.replace(/^README/, 'index').replace('.md', '.html')}`;
-	for (const [, old, now] of redirects) {
-		await phone.goto(address(old), { waitUntil: 'commit' });
-		await phone.waitForURL(address(now));
-	}
-	await phone.goto(`${base}/operate/running.html#the-wrong-store`, { waitUntil: 'commit' });
-	await phone.locator('#the-wrong-store:target').waitFor();
 
 	await phone.goto(`${base}/index.html`);
 	await phone.locator('header label[for=__drawer]').click();

@@ -8,8 +8,7 @@ comments behind a command), the same tables and the same links to files, and
 link to each other. The links of every page lead to a file, and to a heading in
 it, each file or folder that a page names is there, and docs/README.md leads to every
 page in docs/. Every column of a table has a heading, and every page that code, a
-man page or a dashboard names exists, with the heading if it names one. Each page
-of a released manual exists, or the site redirects it to one that does.
+man page or a dashboard names exists, with the heading if it names one.
 """
 
 import glob
@@ -125,18 +124,6 @@ for name in naming.splitlines():
     wrong += ["%s: there is no %s" % (name, address) for address in
               sorted(set(re.findall(r"\bdocs/[a-z0-9/-]+\.md(?:#[\w-]+)?", text)))
               if not exists(address)]
-
-redirects = dict(line.split() for line in
-                 read("scripts/manual/redirects.txt").splitlines()
-                 if line and not line.startswith("#"))
-for old, new in redirects.items():
-    if exists("docs/" + old):
-        wrong.append("redirects.txt: the redirect would replace the page " + old)
-    if not exists("docs/" + new):
-        wrong.append("redirects.txt: there is no " + new)
-wrong += ["scripts/manual/redirects.txt does not say where %s is now" % old
-          for old in read("tests/tidy/released_pages.txt").split()
-          if not exists("docs/" + old) and old not in redirects]
 
 for line in wrong:
     print(line)

@@ -90,9 +90,10 @@ class Row(read_cases.Row):
 
 
 def a_block_beside_a_holder_that_rolls_back_reads_the_restored_value(s: Service, hook: str) -> None:
-    # With the holder's 0, the first statement overflows, and the second finds no row.
+    # With the holder's 0, exp() overflows, and the UPDATE finds no row. On MySQL a read runs before its wait.
+    column = "exp(1000 - 1000 * n)" if s.info["hooks"][hook] == "postgresql" else "n"
     for text, expected in (
-        ("SELECT exp(1000 - 1000 * n) FROM items {}", [1]),
+        (f"SELECT {column} FROM items {{}}", [1]),
         ("UPDATE items SET n = n + 10 {} AND n = 1", [11]),
     ):
         row = Row(s, hook)

@@ -35,7 +35,6 @@ from level import native_library  # noqa: E402
 from world import Shell  # noqa: E402
 
 HERE = ROOT / "tests/bench"
-LEVEL = {"TREATY_COMPAT": "0.9"}
 DATABASES = {"postgresql": "PostgreSQL", "mysql": "MySQL", "mariadb": "MariaDB"}
 WORKS = ("transfer", "checkout")
 ACCOUNTS = f"""CREATE TABLE account (id int PRIMARY KEY, balance bigint NOT NULL);
@@ -128,7 +127,7 @@ class Bench:
             options += ["-Dconfig.type=file", "-Dregistry.type=file", "-Dservice.vgroupMapping.bench=default"]
             options += ["-Dconfig.file.name=file.conf", f"-Dservice.default.grouplist=127.0.0.1:{self.seata_port}"]
         env = {name: value for name, value in os.environ.items() if not name.startswith("TREATY_")}
-        env |= LEVEL | {"TREATY_SERVER": self.tc.url, "TREATY_TOKEN_FILE": self.tc.data + "/token"}
+        env |= {"TREATY_COORDINATOR_URL": self.tc.url, "TREATY_TOKEN_FILE": self.tc.data + "/token"}
         argv = ["java", *options, "-cp", path, "Load", str(HERE / "packages/checkout.txt"), str(clients)]
         pipe = subprocess.PIPE
         return self.stack.enter_context(subprocess.Popen(argv, stdin=pipe, stdout=pipe, text=True, env=env))
@@ -153,17 +152,16 @@ class Bench:
                 sql(UNDO_LOG.format(*(("id serial PRIMARY KEY, ", "bytea") if is_postgresql else ("", "longblob"))))
             elif way != "plain":
                 if is_postgresql:
-                    env = LEVEL | {"PATH": f"{self.bin}:{os.environ['PATH']}"}
+                    env = {"PATH": f"{self.bin}:{os.environ['PATH']}"}
                     treaty = self.bin / "treaty"
                     native = ["--native-library", native_library(treaty)] if way == "native" else []
-                    output(treaty, "at", "install", "--wait-reads", *native, url, env=env)
-                    sql(f"ALTER DATABASE {name}_{side} SET treaty.reads = 'wait'")
+                    output(treaty, "at", "install", *native, url, env=env)
                     argv = [self.bin / "treaty", "agent"]
                 else:
                     listens = f"--listen=mysql://127.0.0.1:{(port := free_port())}"
-                    argv = [self.bin / "treaty-proxy", "--strict", "--wait-keys", "--application=shop", listens]
+                    argv = [self.bin / "treaty-proxy", "--application=shop", listens]
                 argv += ["--database", url, "--coordinator", self.tc.address]
-                daemon = Process(argv, f"{self.folder}/{database}_{name}_{side}.log", LEVEL).start()
+                daemon = Process(argv, f"{self.folder}/{database}_{name}_{side}.log").start()
                 self.stack.callback(daemon.kill)
                 daemon.says("agent ready" if is_postgresql else "proxy ready")
                 site.daemon_pids.append(daemon.process.pid)

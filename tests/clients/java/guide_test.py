@@ -91,7 +91,7 @@ def check(project: Path, url: str, admin_url: str) -> None:
         sql("CREATE TABLE entry_seq (next_val bigint)")
         sql("INSERT INTO entry_seq VALUES (1)")
     for example, real in (
-        ("http://127.0.0.1:7091", os.environ["TREATY_SERVER"]),
+        ("http://127.0.0.1:7091", os.environ["TREATY_COORDINATOR_URL"]),
         ("/etc/bank/token", os.environ["TREATY_TOKEN_FILE"]),
         ("6306/bank", f"{parts.port}{parts.path}"),
         ("=bank", f"={parts.username}"),

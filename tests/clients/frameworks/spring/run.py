@@ -84,7 +84,6 @@ def behind_proxy(world: World, name: str) -> Database:
             world.build + "/bin/treaty-proxy",
             "--listen",
             f"mysql://127.0.0.1:{port}",
-            "--strict",
             "--application",
             name,
             "--database",
@@ -221,7 +220,7 @@ def run_shop(world: World, shop: str, way: str) -> None:
                 "TREATY_ORIGINS": wallet_url,
                 "LEDGER_PORT": str(ledger_port),
                 "SPRING_PROFILES_ACTIVE": "store" if port == store_port else "wallet",
-                "TREATY_SERVER": world.tc.url,
+                "TREATY_COORDINATOR_URL": world.tc.url,
                 "TREATY_TOKEN_FILE": world.folder + "/token",
             },
         ).start()

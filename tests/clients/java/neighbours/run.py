@@ -3,7 +3,7 @@
 
 usage: run.py BUILD_DIR [PART OF A CASE'S NAME …]
 
-LONG=1 adds Kotlin, ShardingSphere, the single properties and treaty.enabled. BOOT=4 selects Spring Boot 4.
+LONG=1 adds Kotlin, ShardingSphere and treaty.enabled. BOOT=4 selects Spring Boot 4.
 """
 
 import json
@@ -25,7 +25,7 @@ sys.path.append(str(HERE.parents[1]))
 from cases import same  # noqa: E402
 from direct_world import Direct  # noqa: E402
 from fixture import select_cases  # noqa: E402
-from world import ADVISED, LONG, NEWEST, ROOT, Process, World, command_for, fetch, free_port, until  # noqa: E402
+from world import LONG, ROOT, Process, World, command_for, fetch, free_port, until  # noqa: E402
 
 JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 MOVED, UNTOUCHED, DEBITED, CREDITED = [90, 110], [100, 100], [90, 100], [100, 110]
@@ -89,7 +89,7 @@ def build_bank(project: Path) -> str:
 
 class Bank:
     def __init__(self, world: World, class_path: str, options: list[str]) -> None:
-        self.db, self.port, self.options = Direct(world), world.service_port, options
+        self.db, self.port = Direct(world), world.service_port
         self.db.admin(
             "SET ROLE shop; CREATE TABLE account (id text PRIMARY KEY, balance int); RESET ROLE;"
             "INSERT INTO account VALUES ('a', 100), ('b', 100); ALTER ROLE shop RESET treaty.strict"
@@ -106,13 +106,12 @@ class Bank:
                 "bank.Bank",
                 f"--server.port={self.port}",
                 f"--spring.datasource.url=jdbc:postgresql://127.0.0.1:{self.db.port}/{self.db.name}?user=shop",
-                f"--treaty.server={world.tc.url}",
+                f"--treaty.coordinator-url={world.tc.url}",
                 f"--treaty.token-file={world.folder}/token",
                 *options,
             ],
             f"{world.folder}/bank-{self.db.name}.log",
         )
-        self.process.env.pop("TREATY_COMPAT", None)  # the options name the level
         self.process.start()
         until("the bank has started", lambda: self.logged("Started Bank") or not self.process.runs(), 240)
         assert self.process.runs(), self.process.log_text()
@@ -151,9 +150,8 @@ def breakers_and_bulkheads_keep_the_xid(bank: Bank) -> None:
 def a_conflict_passes_breakers_and_fallbacks(bank: Bank) -> None:
     for how in "feign", "caught", "annotated", "retry", "pooled", "future":
         bank.expect(f"hot/{how}?conflicts=1", 200, MOVED, "paid, 0 fallbacks, 0 failures")
-        # With receipts, the cause of a swallowed conflict is the call, not Feign's exception.
-        names_call = how == "caught" and f"--treaty.compat={NEWEST}" in bank.options
-        bank.expect(f"hot/{how}?conflicts=2", 500, UNTOUCHED, "credit-hot met a lock" if names_call else "row is held")
+        # The cause of a swallowed conflict is the call, not Feign's exception.
+        bank.expect(f"hot/{how}?conflicts=2", 500, UNTOUCHED, "credit-hot met a lock" if how == "caught" else "row is held")
     for how in "feign", "annotated", "future":
         bank.expect(f"hot/{how}?conflicts=0&down=true", 200, DEBITED, "paid, 1 fallbacks, 1 failures")
 
@@ -180,29 +178,16 @@ def a_callee_refuses_a_listener_unless_it_is_listed(bank: Bank) -> None:
     same(bank.logged("the mail is sent"), [])
 
 
-def the_default_is_as_in_0_5_and_warns(bank: Bank) -> None:
-    for name in (
-        "Cases.retry ",
-        "Cases.retryR4j",
-        "Cases.fallback",
-        "Cases.callable",
-        "CircuitBreakerFactory",
-        "BulkheadRegistry",
-    ):
-        assert bank.logged(f"WARN.*{name}.*treaty.compat={ADVISED}"), name
-    assert not bank.logged("Cases.retryLocal") and (not LONG or bank.logged("WARN.*Coroutines.transfer"))
+def each_safeguard_can_be_turned_off(bank: Bank) -> None:
     bank.expect("retry", 200, [80, 110])
     bank.expect("feign?to=credit-any&fails=true", 500, CREDITED)
     bank.expect("hot/annotated?conflicts=1", 200, DEBITED, "1 fallbacks, 1 failures")
     bank.expect("callable", 500, DEBITED)
     bank.expect("transfer?to=credit-handled", 200, DEBITED)
     bank.expect("rollback-inner", 200, DEBITED)
-    assert bank.logged("WARN.*creditHandled.*ArithmeticException") and bank.logged(
-        "WARN.*creditWithdrawn.*setRollbackOnly"
-    )
-    bank.expect("transfer?to=receipt-mailed", 200, MOVED)
-    assert bank.logged("the mail is sent")
-    same(bank.logged(r"WARN.*Receipts\.(\w+)"), ["mail"])
+
+
+def health_ignores_the_coordinator_by_default(bank: Bank) -> None:
     same(bank.health(), None)
 
 
@@ -224,11 +209,14 @@ def threads_of_libraries_may_write(bank: Bank) -> None:
     bank.expect("thread?name=other-1", 500, UNTOUCHED, "treaty.outside-threads")
 
 
-def an_unjoined_get_warns_when_it_writes(bank: Bank) -> None:
+def an_unjoined_handler_warns_when_it_writes_without_receipts(bank: Bank) -> None:
     bank.expect("unjoined-get", 200, UNTOUCHED)
     same(bank.logged("creditGet"), [])
     bank.expect("unjoined-get?writes=true", 200, CREDITED)
     until("the warning is logged", lambda: bank.logged("WARN.*creditGet.*no @JoinsTransaction"))
+    start_dubbo(bank)
+    bank.expect("dubbo/dubbo/unjoined?fails=true", 500, CREDITED, "declined")
+    assert bank.logged("WARN.*Provider.unjoined got an xid")
 
 
 def layered_data_sources_work_or_say_what_to_hook(bank: Bank) -> None:
@@ -262,9 +250,6 @@ def dubbo_follows_the_rules_of_http(bank: Bank) -> None:
         bank.expect(route + "early-failure", 500, UNTOUCHED, "still open or has failed")
         bank.expect(route + "caught", 200, DEBITED)
         bank.expect(route + "optional", 200, MOVED, "xid null")
-        if "--treaty.compat=0.6" in bank.options:  # dubbo_passes_receipts has the refusal
-            bank.expect(route + "unjoined?fails=true", 500, CREDITED, "declined")
-            assert bank.logged("WARN.*Provider.unjoined got an xid")
     for protocol in "dubbo", "tri":
         bank.expect(f"dubbo/{protocol}/one-way", 500, UNTOUCHED, "is one-way")
         bank.expect(f"dubbo/{protocol}/slow", 500, UNTOUCHED, "got no answer")
@@ -338,16 +323,6 @@ def listeners_and_scheduled_methods_start_outside(bank: Bank) -> None:
     assert bank.logged("WARN.*Private do not start outside") and bank.logged("refused: the thread consumer-private")
 
 
-def listeners_names_and_results_are_as_before_below_0_8(bank: Bank) -> None:
-    bank.expect("scheduled", 500, UNTOUCHED, "@Outside")
-    bank.expect("record/plain", 500, UNTOUCHED)
-    assert bank.logged("refused: the thread consumer-plain")
-    bank.expect("balanced/feign/unlisted", 200, MOVED)
-    for mode, op in FORWARD:
-        bank.expect("says/false" + operation(bank, mode, op), 200, CREDITED, "false")
-    same(len(bank.logged("WARN.*has returned false")), 1)
-
-
 def a_participants_call_fails_in_an_exception_handler(bank: Bank) -> None:
     for route in "login-throws", "missing", "participant":
         bank.expect(f"wallet-{route}?{TRY}", 500, UNTOUCHED)
@@ -368,13 +343,7 @@ def a_synchronization_waits_for_the_global_commit(bank: Bank) -> None:
     assert bank.logged("the listed one has run")
 
 
-def escaping_work_only_warns_below_0_7(bank: Bank) -> None:
-    bank.expect("synchronization", 200, DEBITED, "[shipped early, committed, shipped early, committed]")
-    bank.expect("local/publish", 200, MOVED)
-    bank.expect("wallet-missing?" + TRY, 200, UNTOUCHED)
-    until("the warning that follows the response", lambda: bank.logged("WARN.*a participant's call"))
-    for hazard in "Shipment.afterCommit", "publish", "a participant's call":
-        same(len(bank.logged(f"WARN.*TREATY_COMPAT={ADVISED}.*{hazard}")), 1)
+def a_response_before_the_decision_is_logged(bank: Bank) -> None:
     bank.expect("early-response", 200, UNTOUCHED)
     assert bank.logged("WARN.*earlyResponse has sent its response")
 
@@ -419,7 +388,8 @@ def the_jars_serve_an_ide(bank: Bank) -> None:
         assert read(f"*{artifact}*-sources.jar", name + ".java") and read(f"*{artifact}*-javadoc.jar", name + ".html")
     properties = json.loads(read("*starter*[0-9].jar", "META-INF/spring-configuration-metadata.json"))["properties"]
     described = {entry["name"].removeprefix("treaty.") for entry in properties if entry.get("description")}
-    same({"server", "token-file", "origins", "compat", "enabled", "outside-threads", *SAFEGUARDS} - described, set())
+    same({"coordinator-url", "token-file", "origins", "enabled", "outside-threads", *SAFEGUARDS} - described, set())
+    same({"server", "compat"} & described, set())
 
 
 def main(build: str, *words: str) -> int:
@@ -428,37 +398,28 @@ def main(build: str, *words: str) -> int:
     (project / "treaty").mkdir()
     build_starter(project)
     class_path = build_bank(project)
-    guarded = [
-        each_retry_has_its_own_transaction,
-        breakers_and_bulkheads_keep_the_xid,
-        deferred_work_is_refused,
-        a_hidden_failure_rolls_back,
-        a_conflict_passes_breakers_and_fallbacks,
-    ]
-    at_any_level = [
-        a_block_rolls_back_and_returns,
-        threads_of_libraries_may_write,
-        layered_data_sources_work_or_say_what_to_hook,
-        log_lines_have_the_xid,
-        a_listed_exception_refuses_only_a_forward_step,
-    ]
+    dubbo = [f"--bank.dubbo={free_port()}", f"--bank.tri={free_port()}"]
     runs = [
         (
+            ["--management.health.treaty.enabled=true", *dubbo],
             [
-                f"--treaty.compat={NEWEST}",
-                "--management.health.treaty.enabled=true",
-                f"--bank.dubbo={free_port()}",
-                f"--bank.tri={free_port()}",
-            ],
-            [
-                *guarded,
-                *at_any_level,
+                each_retry_has_its_own_transaction,
+                breakers_and_bulkheads_keep_the_xid,
+                deferred_work_is_refused,
+                a_hidden_failure_rolls_back,
+                a_conflict_passes_breakers_and_fallbacks,
+                a_block_rolls_back_and_returns,
+                threads_of_libraries_may_write,
+                layered_data_sources_work_or_say_what_to_hook,
+                log_lines_have_the_xid,
+                a_listed_exception_refuses_only_a_forward_step,
                 a_callee_refuses_a_listener_unless_it_is_listed,
                 each_kind_of_handler_gives_a_receipt,
                 an_answer_in_the_handlers_place_has_no_receipt,
                 a_participants_call_fails_in_an_exception_handler,
                 a_local_transaction_refuses_independent_calls,
                 a_synchronization_waits_for_the_global_commit,
+                a_response_before_the_decision_is_logged,
                 a_thrown_decline_passes_breakers_and_fallbacks,
                 a_participant_that_returns_false_has_failed,
                 a_balanced_name_must_be_listed,
@@ -470,33 +431,17 @@ def main(build: str, *words: str) -> int:
             ],
         ),
         (
+            # The opt-outs. Receipts would catch some of the failures that the safeguards are for.
+            [*(f"--treaty.{name}=false" for name in SAFEGUARDS), "--treaty.no-receipts=${bank.url},bank.Dubbo$Credits", *dubbo],
             [
-                "--treaty.compat=0.6",
-                f"--bank.dubbo={free_port()}",
-                f"--bank.tri={free_port()}",
-            ],
-            [
-                *guarded,
-                a_callee_refuses_a_listener_unless_it_is_listed,
-                escaping_work_only_warns_below_0_7,
-                listeners_names_and_results_are_as_before_below_0_8,
-                *[dubbo_follows_the_rules_of_http] * LONG,
-            ],
-        ),
-        (
-            [],
-            [
-                the_default_is_as_in_0_5_and_warns,
-                an_unjoined_get_warns_when_it_writes,
-                *at_any_level,
+                each_safeguard_can_be_turned_off,
+                an_unjoined_handler_warns_when_it_writes_without_receipts,
+                health_ignores_the_coordinator_by_default,
             ],
         ),
     ]
     if LONG:
-        runs += [
-            ([f"--treaty.{name}=true" for name in SAFEGUARDS], guarded),
-            (["--treaty.enabled=false"], [a_disabled_starter_does_nothing_and_says_so]),
-        ]
+        runs.append((["--treaty.enabled=false"], [a_disabled_starter_does_nothing_and_says_so]))
     failures = 0
     wanted = select_cases([check for _, checks in runs for check in checks], words)
     for options, checks in runs:

@@ -286,7 +286,7 @@ final class Checks {
         rows("job-paid=0", "job-sent=0", "job=0", "request-paid=0", "request-sent=0", "request=0");
     }
 
-    /** A callee below 0.8 rolls the transaction back at once, so the caller's local commit fails. */
+    /** A callee's setRollbackOnly() rolls the transaction back at once, so the caller's local commit fails. */
     public void anIgnoredDeclineNamesItsCallDespiteJpa() {
         for (boolean atOnce : List.of(false, true)) {
             Throwable error = errorOf(() -> work.both(() -> {
@@ -314,7 +314,7 @@ final class Checks {
     public void theAnnotationsOptionsReachTheCoordinator() throws Exception {
         String token = Files.readString(Path.of(System.getenv("TREATY_TOKEN_FILE"))).strip();
         work.keyed(prefix, () -> {
-            Map<?, ?> found = http.get().uri(System.getenv("TREATY_SERVER") + "/api/v1/transactions/" + Treaty.xid())
+            Map<?, ?> found = http.get().uri(System.getenv("TREATY_COORDINATOR_URL") + "/api/v1/transactions/" + Treaty.xid())
                     .header("Authorization", "Bearer " + token).retrieve().body(Map.class);
             same(Stream.of("name", "business_key", "timeout_ms").map(found::get).toList(),
                     List.of("work", "key-" + prefix, 45_000));

@@ -89,12 +89,10 @@ final class EclipseLink {
         transactions = new TransactionTemplate(new JpaTransactionManager(factory));
     }
 
-    boolean run(String level) {
+    boolean run() {
         try (factory) {
-            return level.equals("0.9")
-                    ? request("refreshes what a block gets or reads", this::refreshes) & request("drops nothing", this::refuses)
-                            & request("loses no change in a retry", this::retries)
-                    : request("is left alone below 0.9", this::staysOld);
+            return request("refreshes what a block gets or reads", this::refreshes) & request("drops nothing", this::refuses)
+                    & request("loses no change in a retry", this::retries);
         }
     }
 
@@ -142,12 +140,6 @@ final class EclipseLink {
                 throw new ConflictException("as from the database");
             }
         }));
-    }
-
-    private void staysOld() {
-        member().points = 5;
-        once(() -> member().points++);
-        same(points(), 6);
     }
 
     private boolean request(String name, Runnable code) {

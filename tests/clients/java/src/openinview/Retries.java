@@ -22,7 +22,6 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
 import java.util.function.Function;
-import java.util.function.Predicate;
 import java.util.function.Supplier;
 import openinview.Model.Customer;
 import openinview.Model.Region;
@@ -67,12 +66,6 @@ import treaty.spring.internal.jpa.HibernateNames;
  * <p>Arguments: the variables with the application's URL and the oracle's, which has no Treaty.
  */
 public final class Retries {
-    /** Below level 0.9, these are refused by a retry's own check. */
-    private static final Set<String> ALSO_AT_0_8 = Set.of("aRetryDoesNotOverwriteARivalsNumber",
-            "aRetryDoesNotWriteARolledBackValueAgain", "aDynamicUpdateKeepsARivalsOtherColumns",
-            "aValueThatTheDatabaseHasRewrittenIsNamedAsACause", "aValueWithoutEqualsIsNotTakenForARivalsChange",
-            "aLockingRefreshWorksInEachAttempt");
-
     /** These also run with HibernateTransactionManager and its own open-in-view. */
     private static final Set<String> ALSO_NATIVE = Set.of("eachKindOfReadRefreshesAnEntityOfTheRequest",
             "eachReadOfHibernatesOwnApiRefreshesAnEntity", "changesBeforeInsideAndAfterTheBlockAreSavedOnce",
@@ -125,10 +118,6 @@ public final class Retries {
     }
 
     public static void main(String[] arguments) throws Exception {
-        System.exit(runAt("0.9", name -> true, arguments) & runAt("0.8", ALSO_AT_0_8::contains, arguments) ? 0 : 1);
-    }
-
-    private static boolean runAt(String level, Predicate<String> isChosen, String[] arguments) throws Exception {
         var application = new SpringApplication(Application.class);
         try (HikariDataSource given = Pools.of(arguments[0], 1)) {
             application.setDefaultProperties(Map.of("spring.datasource.url", given.getJdbcUrl(),
@@ -140,12 +129,12 @@ public final class Retries {
             }
         }
         boolean passed = true;
-        try (HikariDataSource oracle = Pools.of(arguments[1], 1); var context = application.run("--treaty.compat=" + level,
+        try (HikariDataSource oracle = Pools.of(arguments[1], 1); var context = application.run(
                 "--treaty.version-columns-configured=true", "--treaty.outside=true", "--spring.flyway.enabled=false",
                 "--spring.jpa.hibernate.ddl-auto=update", "--spring.jpa.properties.hibernate.generate_statistics=true",
                 "--spring.main.web-application-type=none", "--spring.main.banner-mode=off", "--logging.level.root=off")) {
             for (Method check : Retries.class.getDeclaredMethods()) {
-                if (check.getModifiers() == Modifier.PUBLIC && isChosen.test(check.getName())) {
+                if (check.getModifiers() == Modifier.PUBLIC) {
                     passed &= new Retries(context, new JdbcTemplate(oracle), false, false).request(check);
                     passed &= new Retries(context, new JdbcTemplate(oracle), true, false).request(check);
                     if (ALSO_NATIVE.contains(check.getName())) {
@@ -153,9 +142,9 @@ public final class Retries {
                     }
                 }
             }
-            passed &= new EclipseLink(context, new JdbcTemplate(oracle)).run(level);
+            passed &= new EclipseLink(context, new JdbcTemplate(oracle)).run();
         }
-        return passed;
+        System.exit(passed ? 0 : 1);
     }
 
     public void lazyFieldsLoadAfterTheBlock() {
@@ -419,7 +408,7 @@ public final class Retries {
         var invoice = new Model.Invoice();
         invoice.id = id;
         local(() -> entities.persist(invoice));
-        // The type depends on the level, and on whether the attempt flushes by itself.
+        // The type depends on whether the attempt flushes by itself.
         fails(RuntimeException.class, "has stored another value", () -> retry(() -> invoice.paid++));
         Model.Invoice loaded = entities.find(Model.Invoice.class, id);
         retry(() -> loaded.paid++);

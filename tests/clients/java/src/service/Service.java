@@ -72,7 +72,7 @@ public class Service {
         if (System.getenv("TEST_MODE") != null) { // the extension's stand-in needs JUnit
             TestMode.CURRENT.set(new TestMode((action, path, xid, key, body) -> Map.of("xid", "test:1:1", "finished", true,
                     "status", Map.of("commit", "Committed", "rollback", "Rollbacked").getOrDefault(action, "Begin")),
-                    null, false));
+                    null));
         }
         var application = new SpringApplication(Service.class);
         application.setDefaultProperties(Map.of("server.address", "127.0.0.1", "server.port", "${PORT}",

@@ -124,8 +124,8 @@ class Steps {
         Run run;
         try {
             run = new Run(options.members() == null || options.members().isEmpty() ? shared
-                    : Treaty.builder().servers(options.texts("servers"))
-                    .token(options.text("token")).retryTime(options.time("retry_ms")).compat(options.text("compat"))
+                    : Treaty.builder().coordinatorUrl(String.join(",", options.texts("coordinator_url")))
+                    .token(options.text("token")).retryTime(options.time("retry_ms"))
                     .json(shared.json()).build());
         } catch (IllegalArgumentException e) {
             return Map.of("results", List.of(), "error", describe(e));

@@ -133,12 +133,6 @@ record CompiledProbes(Connection admin, Connection connection, String mode) {
             same("a renamed type", outcome("", 1, byMood).split(" ")[0], "1");
             same("a changed type", outcome("", 1, byNumber).split(" ")[0], "40001");
         });
-        migrate("ALTER FUNCTION treaty_at.compile_text RENAME TO hidden");
-        try {
-            besideHolder(() -> onlyRivalWaits("planned", "", "SELECT 'older capture' FROM typed WHERE id = ?", INT));
-        } finally {
-            migrate("ALTER FUNCTION treaty_at.hidden RENAME TO compile_text");
-        }
     }
 
     /** Runs DDL, and the agent's round after which probes are compiled again. */

@@ -34,10 +34,9 @@ public final class Traces {
         participant.start();
         try {
             Delivery delivery = Delivery.to("http://127.0.0.1:" + port + "/traced", Map.of());
-            check(delivery, "0.5", span(TraceFlags.getSampled()), "null");
-            check(delivery, "0.6", Span.getInvalid(), "null");
-            check(delivery, "0.6", span(TraceFlags.getSampled()), "00-" + TRACE + "-" + SPAN + "-01");
-            check(delivery, "0.6", span(TraceFlags.getDefault()), "00-" + TRACE + "-" + SPAN + "-00");
+            check(delivery, Span.getInvalid(), "null");
+            check(delivery, span(TraceFlags.getSampled()), "00-" + TRACE + "-" + SPAN + "-01");
+            check(delivery, span(TraceFlags.getDefault()), "00-" + TRACE + "-" + SPAN + "-00");
             System.out.println("ok a begin joins the current trace");
         } finally {
             participant.stop(0);
@@ -48,9 +47,8 @@ public final class Traces {
         return Span.wrap(SpanContext.create(TRACE, SPAN, flags, TraceState.getDefault()));
     }
 
-    private static void check(Delivery delivery, String compat, Span span, String expected)
-            throws InterruptedException {
-        try (Treaty treaty = Treaty.builder().compat(compat).build()) {
+    private static void check(Delivery delivery, Span span, String expected) throws InterruptedException {
+        try (Treaty treaty = Treaty.builder().build()) {
             Context.root().with(span).wrap(() -> {
                 treaty.transaction("traced").run(() -> treaty.send(delivery));
                 treaty.message("traced").add(delivery).publish();
@@ -59,7 +57,7 @@ public final class Traces {
         for (int i = 0; i < 2; i++) {
             String got = RECEIVED.poll(1, TimeUnit.MINUTES);
             if (!expected.equals(got)) {
-                throw new AssertionError("with " + compat + ", the participant got " + got + ", not " + expected);
+                throw new AssertionError("the participant got " + got + ", not " + expected);
             }
         }
     }

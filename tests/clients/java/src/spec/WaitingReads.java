@@ -17,7 +17,7 @@ import service.Pools;
 import treaty.ConflictException;
 import treaty.Treaty;
 
-/** Each way in which JDBC takes a parameter, under treaty.reads = 'wait'. A holder has deleted one of two rows. */
+/** Each way in which JDBC takes a parameter, with reads that wait. A holder has deleted one of two rows. */
 public final class WaitingReads {
     private static final String HELD = "java's \\ held \u00e9";
     private static final String FREE = "java-free";
@@ -97,7 +97,7 @@ public final class WaitingReads {
                 WITHOUT_PLAN.forEach((name, use) -> same(name, outcome(db, use, FREE), WIDENED));
                 same("unwrap", outcome(db, UNWRAPPED, HELD), NATIVE ? "40001" : "0A000");
                 aConflictOfALaterFetchIsNoted(db);
-                aCallWidensItsBatchOnlyWithTheLevel(db);
+                aCallWidensItsBatch(db);
             });
         }
         if (!NATIVE) {
@@ -127,7 +127,7 @@ public final class WaitingReads {
         throw new AssertionError("the block has committed after a swallowed conflict");
     }
 
-    private static void aCallWidensItsBatchOnlyWithTheLevel(DataSource db) {
+    private static void aCallWidensItsBatch(DataSource db) {
         Use afterCall = (connection, id) -> {
             Statement write = connection.createStatement();
             write.addBatch("DO 'BEGIN END'");
@@ -135,21 +135,13 @@ public final class WaitingReads {
             return write.executeBatch()[1];
         };
         same("after a call", outcome(db, afterCall, FREE), WIDENED);
-        try (Treaty older = Treaty.builder().compat("0.7").build()) {
-            same("after a call, with 0.7", outcome(older, db, afterCall, FREE), "1");
-            WITHOUT_PLAN.forEach((name, use) -> same(name, outcome(older, db, use, FREE), WIDENED));
-        }
-    }
-
-    private static String outcome(DataSource db, Use use, String id) {
-        return outcome(CLIENT, db, use, id);
     }
 
     /** Returns the row count or the SQLSTATE, in a transaction that fails instead of waiting. */
-    private static String outcome(Treaty client, DataSource db, Use use, String id) {
+    private static String outcome(DataSource db, Use use, String id) {
         try {
-            return client.transaction("reader").requiresNew(true).call(() -> {
-                client.setRollbackOnly();
+            return CLIENT.transaction("reader").requiresNew(true).call(() -> {
+                CLIENT.setRollbackOnly();
                 try (Connection connection = db.getConnection()) {
                     connection.setAutoCommit(false);
                     connection.createStatement().execute("SET LOCAL treaty.lock_wait = 0");

@@ -12,14 +12,13 @@ import java.util.concurrent.ConcurrentHashMap;
 import treaty.BarrierTables.Key;
 import treaty.BarrierTables.Verdict;
 import treaty.internal.Backoff;
-import treaty.internal.Behaviour;
 import treaty.internal.Clients;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
-import treaty.internal.Escapes;
 import treaty.internal.Http;
 import treaty.internal.Json;
 import treaty.internal.Scope;
+import treaty.internal.Variables;
 
 /**
  * Makes a participant's operations idempotent, with a table in the database that they write to. It also records
@@ -46,6 +45,7 @@ public final class Barrier {
 
     /** Uses the table {@code name} or {@code schema.name}. */
     public Barrier(LocalTransactions transactions, JsonMapper json, String table) {
+        Variables.checkCompat();
         if (!table.matches("([A-Za-z_]\\w{0,62}\\.)?[A-Za-z_]\\w{0,62}")) {
             throw new IllegalArgumentException("the barrier table " + table + " is not name or schema.name");
         }
@@ -152,11 +152,8 @@ public final class Barrier {
             throw isDecline(key, e) ? new RefusedException(Objects.toString(e.getMessage(), name), null, name, e) : e;
         }
         if (Boolean.FALSE.equals(result)) {
-            String text = "the participant's " + key.op() + " has returned false, which counts as a failure; throw"
-                    + " RefusedException to refuse a try or a saga's action, or return null or an object for a success";
-            if (Escapes.covers(Clients.coordinator().compat(), Behaviour.FAILS_FALSE_RESULTS, text)) {
-                throw new FalseResultException(text);
-            }
+            throw new FalseResultException("the participant's " + key.op() + " has returned false, which counts as a failure;"
+                    + " throw RefusedException to refuse a try or a saga's action, or return null or an object for a success");
         }
         Response response = Response.ok(result == null ? null : json.write(result));
         local.confirmIntact(key);
@@ -401,7 +398,7 @@ public final class Barrier {
      * @param json the body, of the type {@code application/json}
      */
     public record Response(int status, String json) {
-        /** Returns the headers to send with it. A success has a receipt, which a caller with compat 0.7 requires. */
+        /** Returns the headers to send with it. A success has a receipt, which a try's caller requires. */
         public Map<String, String> headers() {
             return status / 100 == 2
                     ? Map.of("Content-Type", "application/json", Http.RECEIPT_HEADER, Http.PARTICIPANT_RECEIPT)

@@ -10,7 +10,6 @@ import java.util.Set;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.atomic.AtomicBoolean;
 import treaty.internal.Backoff;
-import treaty.internal.Behaviour;
 import treaty.internal.Context;
 import treaty.internal.Coordinator.Request;
 import treaty.internal.Coordinator;
@@ -26,7 +25,7 @@ import treaty.internal.TestMode;
  * the block rolls back and passes the exception on. If the thread is in a global transaction already, the code joins
  * it: the block commits nothing and ignores its options, and a failure rolls the whole transaction back.
  *
- * <p>With compat 0.9, a block that began its transaction reports a driver's or an ORM's exception as the cause of a
+ * <p>A block that began its transaction reports a driver's or an ORM's exception as the cause of a
  * {@link ConflictException} after a lock conflict, and of a {@link RolledBackException} after a write that came too late.
  */
 public final class Block {
@@ -75,7 +74,7 @@ public final class Block {
      * An attempt starts once the last one's AT branches are undone. If they hang or outlast its timeout, the block
      * throws that attempt's exception, with the reason in a suppressed {@link RollbackHungException}.
      *
-     * <p>With compat 0.6, an attempt waits only briefly for a held row, and the next one first queues for that row at
+     * <p>An attempt waits only briefly for a held row, and the next one first queues for that row at
      * the coordinator. That time counts towards its timeout.
      */
     public Block attempts(int count) {
@@ -86,7 +85,7 @@ public final class Block {
         return this;
     }
 
-    /** Names objects that the code gets from outside. With compat 0.6, the starter resets such entities for a retry. */
+    /** Names objects that the code gets from outside. The starter resets such entities for a retry. */
     public Block arguments(Object... values) {
         arguments = Arrays.asList(values);
         return this;
@@ -122,7 +121,7 @@ public final class Block {
             return Context.asWork(outer.scope().start("a nested block is still in flight"), () -> join(outer, code));
         }
         if (!requiresNew) {
-            Escapes.checkWrite(outer.scope(), treaty.coordinator().compat(), "the global transaction " + name);
+            Escapes.checkWrite(outer.scope(), "the global transaction " + name);
         }
         return treaty.framework().aroundBlock(() -> runAttempts(code));
     }
@@ -131,17 +130,14 @@ public final class Block {
         treaty.framework().beforeBegin();
         var backoff = new Backoff(50, 2000);
         var queue = new RetryQueue(treaty.coordinator(), treaty.framework());
-        Framework.Snapshot loaded = attempts > 1 && treaty.coordinator().compat().has(Behaviour.RESETS_LOADED_ENTITIES)
-                ? treaty.framework().beforeAttempts(arguments) : Framework.Snapshot.EMPTY;
-        boolean refreshes = treaty.coordinator().compat().has(Behaviour.REFRESHES_LOADED_ENTITIES) && !TestMode.isOn()
-                && Context.current().scope().xid() == null && Context.enclosing() == null;
+        Framework.Snapshot loaded = attempts > 1 ? treaty.framework().beforeAttempts(arguments) : Framework.Snapshot.EMPTY;
+        boolean refreshes = !TestMode.isOn() && Context.current().scope().xid() == null && Context.enclosing() == null;
         Computation<T, E> attemptsCode = refreshes ? () -> treaty.framework().aroundAttempt(code) : code;
         Throwable lastConflict = null;
         int attempt = 1;
         while (true) {
             Scope scope = Scope.began(begin());
-            scope.setAwaitsTestTransactions(treaty.coordinator().compat().has(Behaviour.FAILS_OPEN_TEST_TRANSACTIONS)
-                    && !treaty.framework().isInTestTransaction());
+            scope.setAwaitsTestTransactions(!treaty.framework().isInTestTransaction());
             boolean isFirst = attempt == 1;
             boolean isLast = attempt == attempts || TestMode.isOn();
             try {
@@ -286,8 +282,7 @@ public final class Block {
         try {
             result = runToEnd(scope, code);
         } catch (Throwable error) {
-            boolean explains = treaty.coordinator().compat().has(Behaviour.WRAPS_DRIVER_ERRORS);
-            boolean wraps = explains && DriverErrors.isDrivers(error);
+            boolean wraps = DriverErrors.isDrivers(error);
             // After the block's own rollback, the status would not tell why a statement was refused.
             String status = wraps && DriverErrors.mayMeanRollback(error) ? treaty.coordinator().statusOf(scope.xid()) : "";
             end(scope, error);
@@ -296,7 +291,7 @@ public final class Block {
                 throw DriverErrors.asConflict(scope.xid(), error);
             } else if (status.contains("Rollback")) {
                 throw DriverErrors.asRolledBack(scope.xid(), status, error);
-            } else if (status.equals(Coordinator.NO_RECORD) || explains && Coordinator.hasNoRecord(error, scope.xid())) {
+            } else if (status.equals(Coordinator.NO_RECORD) || Coordinator.hasNoRecord(error, scope.xid())) {
                 // No commit was sent. A begin is not stored before the first branch, so a crash can lose it.
                 throw new RolledBackException(scope.xid() + " cannot commit, because the coordinator has no record of it,"
                         + " as after a restart; begin a new transaction", scope.xid(), null, error);
@@ -358,8 +353,7 @@ public final class Block {
         if (swallowed != null) {
             throw new ConflictException(scope.xid() + " is rolled back, because " + swallowed.text()
                     + "; run the transaction again", scope.xid(), "lock_conflict", swallowed.cause());
-        } else if (problem != null && scope.hasConflict()
-                && treaty.coordinator().compat().has(Behaviour.ASKS_FOR_RECEIPTS)) {
+        } else if (problem != null && scope.hasConflict()) {
             throw new ConflictException(scope.xid() + " is rolled back, because a callee met a lock conflict, and its"
                     + " error was ignored; run the transaction again", scope.xid(), "lock_conflict",
                     Treaty.isConflict(problem.cause()) ? problem.cause() : null);

@@ -22,7 +22,7 @@ public interface Framework {
         return false;
     }
 
-    /** With compat 0.9, runs each attempt of an outermost block, so that it gets no data that its request has cached. */
+    /** Runs each attempt of an outermost block, so that it gets no data that its request has cached. */
     default <T, E extends Throwable> T aroundAttempt(Computation<T, E> attempt) throws E {
         return attempt.call();
     }
@@ -38,7 +38,7 @@ public interface Framework {
     /** Is called before a block's next attempt queues for a row, to return the thread's idle connections to their pools. */
     default void beforeQueue() { }
 
-    /** With compat 0.6, is called before a block that may repeat its code, with its {@link Block#arguments}. */
+    /** Is called before a block that may repeat its code, with its {@link Block#arguments}. */
     default Snapshot beforeAttempts(List<Object> arguments) {
         return Snapshot.EMPTY;
     }

@@ -11,7 +11,7 @@ import treaty.internal.Json;
 import treaty.internal.Scope;
 
 /**
- * A message, from {@link Treaty#message}. It is independent of the thread's transaction, so with compat 0.7 it is
+ * A message, from {@link Treaty#message}. It is independent of the thread's transaction, so it is
  * refused inside one, except in {@link Treaty#outside}.
  */
 public final class Message {

@@ -16,6 +16,7 @@ import javax.sql.DataSource;
 import treaty.internal.Backoff;
 import treaty.internal.Json;
 import treaty.internal.TestMode;
+import treaty.internal.Variables;
 
 /**
  * Applies each HTTP call once per global transaction, however often the caller retries it. It records the calls in the
@@ -47,6 +48,7 @@ public final class Once {
 
     /** Uses a hooked DataSource. */
     public Once(DataSource hooked) {
+        Variables.checkCompat();
         transactions = LocalTransactions.of(hooked);
     }
 

@@ -23,7 +23,7 @@ public final class Participant {
     public interface Operation {
         /**
          * Returns the JSON response, or null. Any exception rolls back: a {@link RefusedException} is final, and the
-         * coordinator retries after others. With compat 0.8, a bare {@code false} is such another failure.
+         * coordinator retries after others. A bare {@code false} is such another failure.
          */
         Object run(Call call) throws Exception;
     }

@@ -6,10 +6,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Locale;
 import java.util.concurrent.ThreadLocalRandom;
-import java.util.concurrent.atomic.AtomicBoolean;
 import treaty.internal.Backoff;
-import treaty.internal.Behaviour;
-import treaty.internal.Compat;
 import treaty.internal.Coordinator;
 import treaty.internal.Coordinator.Request;
 import treaty.internal.Json;
@@ -24,13 +21,12 @@ final class RetryQueue {
     private static final int ROWS_MAX = 16;
     /** In the name of a row that its holder has inserted. */
     private static final String NEW_ROW = "/new_";
-    private static final AtomicBoolean SUGGESTED = new AtomicBoolean();
 
     private final Coordinator coordinator;
     private final Framework framework;
     private final List<String> rows = new ArrayList<>();
     private String previous;
-    private boolean on;
+    private boolean on = true;
 
     /** Rolls back a transaction whose code has not run. */
     static final class Failure extends RuntimeException {
@@ -51,17 +47,11 @@ final class RetryQueue {
     RetryQueue(Coordinator coordinator, Framework framework) {
         this.coordinator = coordinator;
         this.framework = framework;
-        this.on = coordinator.compat().has(Behaviour.QUEUES_FOR_ROWS);
     }
 
     /** Returns whether the next attempt queues for this conflict's row, and so needs no backoff. */
     boolean noteConflict(Scope block, Throwable error) {
         block.note(error);
-        if (block.conflictRow() != null && previous != null && !coordinator.compat().has(Behaviour.QUEUES_FOR_ROWS)
-                && !SUGGESTED.getAndSet(true)) {
-            Coordinator.LOG.log(Level.WARNING, "retry has met repeated lock conflicts; set TREATY_COMPAT="
-                    + Compat.ADVISED + ", so that it queues for a hot row without holding a connection");
-        }
         previous = block.xid();
         if (block.conflictRow() == null || !block.queues()) {
             return false;

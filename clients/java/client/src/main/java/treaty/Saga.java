@@ -8,7 +8,7 @@ import treaty.internal.Json;
 
 /**
  * A saga to start, from {@link Treaty#saga} or {@link Treaty#sagaOf}. It is independent of the thread's transaction,
- * so with compat 0.7 it is refused inside one, except in {@link Treaty#outside}.
+ * so it is refused inside one, except in {@link Treaty#outside}.
  */
 public final class Saga {
     private final Treaty treaty;

@@ -13,8 +13,6 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
-import treaty.internal.Behaviour;
-import treaty.internal.Compat;
 import treaty.internal.Context;
 import treaty.internal.Http;
 import treaty.internal.Json;
@@ -82,7 +80,7 @@ public final class Tcc {
      * later calls confirm or cancel. A try that fails rolls the global transaction back.
      *
      * @throws RefusedException if the participant refused
-     * @throws ConflictException with compat 0.7, if the try met a lock conflict; {@link Block#attempts} repeats that
+     * @throws ConflictException if the try met a lock conflict; {@link Block#attempts} repeats that
      */
     public <T> T call(Class<T> type) {
         String response = registerAndTry();
@@ -131,23 +129,18 @@ public final class Tcc {
                     "the participant refused the try of " + xid), xid, Json.text(refusal, "error"), null);
         } else if (response.statusCode() >= 400
                 && Boolean.TRUE.equals(Json.parseObject(response.body()).get("conflict"))) {
-            if (!treaty.coordinator().compat().has(Behaviour.RETRIES_TRY_CONFLICTS)) {
-                throw new UnknownOutcomeException(unknown + "HTTP " + response.statusCode() + " after a lock conflict;"
-                        + " with TREATY_COMPAT=" + Compat.ADVISED + ", attempts repeats the block", xid, null, null, null);
-            }
             var conflict = new ConflictException("try of " + xid + " met a lock conflict; run the transaction again",
                     xid, "lock_conflict", null);
             scope.markConflict(null);
             if (!scope.isBlock()) {
-                scope.drop(conflict, treaty.coordinator().compat());
+                scope.drop(conflict);
             }
             throw conflict;
         } else if (response.statusCode() / 100 != 2) {
             Map<String, Object> failure = Json.parseObject(response.body());
             String why = Barrier.RETURNED_FALSE.equals(failure.get("error")) ? ": " + failure.get("message") : "";
             throw new UnknownOutcomeException(unknown + "HTTP " + response.statusCode() + why, xid, null, null, null);
-        } else if (treaty.coordinator().compat().has(Behaviour.ASKS_FOR_RECEIPTS)
-                && !response.headers().allValues(Http.RECEIPT_HEADER).contains(Http.PARTICIPANT_RECEIPT)
+        } else if (!response.headers().allValues(Http.RECEIPT_HEADER).contains(Http.PARTICIPANT_RECEIPT)
                 && !treaty.coordinator().options().noReceipts().lists(Origins.withPath(url))) {
             throw new UnknownOutcomeException(unknown + OutgoingCall.missingReceipt("POST " + Origins.withPath(url)),
                     xid, null, null, null);

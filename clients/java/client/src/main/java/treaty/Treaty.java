@@ -11,9 +11,7 @@ import java.util.concurrent.Executor;
 import java.util.stream.Stream;
 import javax.net.ssl.SSLContext;
 import javax.sql.DataSource;
-import treaty.internal.Address;
 import treaty.internal.Clients;
-import treaty.internal.Compat;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.Coordinator.Request;
@@ -23,6 +21,7 @@ import treaty.internal.NoReceipts;
 import treaty.internal.Origins;
 import treaty.internal.Scope;
 import treaty.internal.Tls;
+import treaty.internal.Variables;
 import treaty.jdbc.Hook;
 
 /**
@@ -193,24 +192,11 @@ public final class Treaty implements AutoCloseable {
             coordinator.send(new Request("commit", "transactions/{xid}/commit", xid,
                     Json.object("wait_ms", wait, "receipts", receipts.isEmpty() ? null : receipts)).waiting(wait));
         } catch (RejectedException e) {
-            if (!receipts.isEmpty() && String.valueOf(e.code()).startsWith("bad_")) { // an older treatyd's 400
-                closeKeys(xid, receipts);
-                commit(xid, wait, List.of());
-                return;
-            } else if (!"wrong_state".equals(e.code()) || !hasFailedBranch(xid)) {
+            if (!"wrong_state".equals(e.code()) || !hasFailedBranch(xid)) {
                 throw e;
             }
             abandon(Scope.joined(xid), "a branch failed");
             throw new RolledBackException(xid + " is rolled back: " + e.getMessage(), xid, e.code(), null);
-        }
-    }
-
-    /** No commit has been applied, so a failure leaves no doubt. */
-    private void closeKeys(String xid, List<String> keys) {
-        try {
-            keys.forEach(key -> coordinator.closeKey(xid, key));
-        } catch (TreatyException e) {
-            throw new RolledBackException(xid + " is rolled back: " + e.getMessage(), xid, e.code(), e.getCause());
         }
     }
 
@@ -306,7 +292,7 @@ public final class Treaty implements AutoCloseable {
     }
 
     void checkIndependent(String call) {
-        Escapes.checkIndependent(coordinator.compat(), call, framework.isInLocalTransaction());
+        Escapes.checkIndependent(call, framework.isInLocalTransaction());
     }
 
     /** Returns the new branch's id. */
@@ -358,7 +344,6 @@ public final class Treaty implements AutoCloseable {
     /** Configures a client. Each option may be left out, or be null. */
     public static final class Builder {
         private String coordinatorUrl;
-        private List<String> servers;
         private String token;
         private Path tokenFile;
         private SSLContext tls;
@@ -367,24 +352,17 @@ public final class Treaty implements AutoCloseable {
         private JsonMapper json = JsonMapper.BASIC;
         private Framework framework = new Framework() { };
         private boolean outside;
-        private String compat;
         private List<String> noReceipts;
         private List<Class<? extends Exception>> declines = List.of();
 
         private Builder() { }
 
         /**
-         * Sets the coordinator's URL, or that of each node, with commas. It selects level 0.9 for the whole JVM.
-         * The default is {@code TREATY_COORDINATOR_URL}.
+         * Sets the coordinator's URL, or that of each node, with commas. The default is {@code TREATY_COORDINATOR_URL}, or
+         * else {@code TREATY_SERVER}, or else {@code http://127.0.0.1:7091}.
          */
         public Builder coordinatorUrl(String url) {
             coordinatorUrl = url;
-            return this;
-        }
-
-        /** Sets the same URLs, but selects no level. It wins if the two differ. The default is {@code TREATY_SERVER}. */
-        public Builder servers(List<String> urls) {
-            servers = urls;
             return this;
         }
 
@@ -437,15 +415,6 @@ public final class Treaty implements AutoCloseable {
         }
 
         /**
-         * Names the release whose behaviour applies. The default is {@code TREATY_COMPAT}, or else "0.9" with
-         * {@link #coordinatorUrl}, and "0.5" without. In Java, "0.3" and "0.4" mean "0.5".
-         */
-        public Builder compat(String release) {
-            compat = release;
-            return this;
-        }
-
-        /**
          * Lists the targets that give no receipts: origins with an optional path, RPC services, or
          * {@code service/method}. The default is {@code TREATY_NO_RECEIPTS}.
          */
@@ -466,30 +435,21 @@ public final class Treaty implements AutoCloseable {
 
         /** Returns the client, which does not connect yet. */
         public Treaty build() {
-            List<String> urls = Address.select("servers", Objects.requireNonNullElse(servers, List.of()),
-                    "coordinatorUrl", Address.split(coordinatorUrl));
-            urls = urls.isEmpty() ? Address.OF_ENVIRONMENT : urls;
-            urls = urls.isEmpty() ? List.of("http://127.0.0.1:7091") : urls;
+            Variables.checkCompat();
             boolean given = token != null || tokenFile != null;
             var options = new Coordinator.Options(application, outside, new NoReceipts(noReceipts != null ? noReceipts
-                    : List.of(Objects.toString(variable("TREATY_NO_RECEIPTS"), "").split(","))), declines,
-                    compat != null && !compat.isEmpty() || variable("TREATY_COMPAT") != null);
-            var client = new Treaty(this, new Coordinator(Origins.parse("the coordinator's servers", urls),
-                    given ? token : variable("TREATY_TOKEN"), given ? tokenFile : file("TREATY_TOKEN_FILE"),
+                    : List.of(Objects.toString(Variables.get("TREATY_NO_RECEIPTS"), "").split(","))), declines);
+            var client = new Treaty(this, new Coordinator(
+                    Origins.parse("the coordinator's servers", Variables.coordinatorUrls(coordinatorUrl)),
+                    given ? token : Variables.get("TREATY_TOKEN"), given ? tokenFile : file("TREATY_TOKEN_FILE"),
                     tls != null ? tls : Tls.context(file("TREATY_CA_FILE"), file("TREATY_CERT"), file("TREATY_KEY")),
-                    Objects.requireNonNullElse(retryTime, Duration.ofSeconds(30)),
-                    Compat.select(compat, variable("TREATY_COMPAT")), options));
+                    Objects.requireNonNullElse(retryTime, Duration.ofSeconds(30)), options));
             Clients.add(client, Treaty::coordinator);
             return client;
         }
 
-        private static String variable(String name) {
-            String value = System.getenv(name);
-            return value == null || value.isEmpty() ? null : value;
-        }
-
         private static Path file(String name) {
-            return variable(name) == null ? null : Path.of(variable(name));
+            return Variables.get(name) == null ? null : Path.of(Variables.get(name));
         }
     }
 }

@@ -144,11 +144,11 @@ final class ConnectionsTest {
 
     /** Makes one attempt for each request. */
     private static Treaty client(String url) {
-        return Treaty.builder().servers(List.of(url)).token("t").tls(tls).retryTime(Duration.ofMillis(1)).build();
+        return Treaty.builder().coordinatorUrl(url).token("t").tls(tls).retryTime(Duration.ofMillis(1)).build();
     }
 
     private static Treaty patient(String url) {
-        return Treaty.builder().servers(List.of(url)).token("t").tls(tls).retryTime(Duration.ofMinutes(1)).build();
+        return Treaty.builder().coordinatorUrl(url).token("t").tls(tls).retryTime(Duration.ofMinutes(1)).build();
     }
 
     private static Object commit(Treaty client) {
@@ -284,7 +284,7 @@ final class ConnectionsTest {
     @Test
     void aCertificateThatIsNotTrustedGetsNoRequest() throws Exception {
         try (var server = new Server("https", (s, socket) -> write(socket, OK));
-                Treaty untrusting = Treaty.builder().servers(List.of(server.url)).tls(SSLContext.getDefault())
+                Treaty untrusting = Treaty.builder().coordinatorUrl(server.url).tls(SSLContext.getDefault())
                         .retryTime(Duration.ofMillis(1)).build();
                 Treaty misnamed = client(server.url.replace("127.0.0.1", "localhost"))) {
             for (Treaty client : List.of(untrusting, misnamed)) {

@@ -5,9 +5,7 @@ import io.grpc.Metadata;
 import io.grpc.ServerCall;
 import io.grpc.Status;
 import treaty.UnknownOutcomeException;
-import treaty.internal.Behaviour;
 import treaty.internal.Context;
-import treaty.internal.Escapes;
 import treaty.internal.Scope;
 
 /** Holds a status that the handler sends inside a block until that block's decision. Messages pass at once. */
@@ -59,13 +57,12 @@ final class DecidedCall<Q, R> extends ForwardingServerCall.SimpleForwardingServe
             return;
         }
         block.markAnswered();
-        String answer = "/" + getMethodDescriptor().getFullMethodName() + " has answered " + status.getCode();
-        if (!status.isOk() && Escapes.covers(block.coordinator().compat(), Behaviour.ROLLS_BACK_ERROR_STATUSES,
-                "onError() rolls its block back; " + answer + ", but " + block.xid() + " can commit")) {
+        if (!status.isOk()) {
             if (block.isOwner(context) && Thread.currentThread() == handlerThread) {
                 block.setRollbackOnly();
             } else { // the block's own code may not know, so it gets an exception
-                block.lose(answer, status.asRuntimeException());
+                block.lose("/" + getMethodDescriptor().getFullMethodName() + " has answered " + status.getCode(),
+                        status.asRuntimeException());
             }
         }
         block.decision().thenAccept(error -> {

@@ -15,16 +15,22 @@ import treaty.internal.Context;
 import treaty.internal.Http;
 import treaty.internal.OutgoingCall;
 import treaty.internal.Scope;
+import treaty.internal.Variables;
 
 /**
  * Sends the calling thread's xid. Install it only on channels to your own services.
  *
  * <p>A block waits for each call's status, and rolls back unless each of its streams has ended with OK. A call's
- * observer runs in the caller's transaction. With compat 0.7, an OK without a receipt becomes INTERNAL.
+ * observer runs in the caller's transaction. An OK without a receipt becomes INTERNAL.
  */
 public final class TreatyClientInterceptor implements ClientInterceptor {
     /** gRPC's own services, which neither write nor give receipts. */
     private static final Pattern INFRASTRUCTURE = Pattern.compile("grpc\\.(health|reflection|channelz)\\.");
+
+    /** Creates an interceptor, which any number of channels can share. */
+    public TreatyClientInterceptor() {
+        Variables.checkCompat();
+    }
 
     @Override
     public <Q, R> ClientCall<Q, R> interceptCall(MethodDescriptor<Q, R> method, CallOptions options, Channel next) {

@@ -22,6 +22,7 @@ import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.IncomingCall;
 import treaty.internal.Scope;
+import treaty.internal.Variables;
 
 /**
  * Runs the listed methods in their caller's global transaction, and all others outside. A name is
@@ -49,6 +50,7 @@ public final class TreatyServerInterceptor implements ServerInterceptor {
     private final Set<String> warned = ConcurrentHashMap.newKeySet();
 
     private TreatyServerInterceptor(List<String> required, List<String> optional, Duration holdTime) {
+        Variables.checkCompat();
         this.required = required;
         this.optional = optional;
         this.holdTime = holdTime;

@@ -18,7 +18,6 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.TimeUnit;
-import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.stream.Stream;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLHandshakeException;
@@ -42,13 +41,11 @@ public final class Coordinator {
     private static final Duration CLEANUP_TIME = Duration.ofSeconds(15);
     private static final Set<String> CONFLICTS = Set.of("lock_conflict", "lock_timeout", "deadlock");
     private static final Set<String> BEGIN_PATHS = Set.of("transactions", "sagas", "messages");
-    private static final AtomicBoolean WARNED_OF_LEVEL = new AtomicBoolean();
 
     private final List<String> servers;
     private final String token;
     private final Path tokenFile;
     private final Duration retryTime;
-    private final Compat compat;
     private final Options options;
     private final Connections connections;
     private final ExecutorService reports = Executors.newCachedThreadPool(task -> {
@@ -60,7 +57,7 @@ public final class Coordinator {
 
     /** The client's options that its transports need. The application may be null. */
     public record Options(String application, boolean outside, NoReceipts noReceipts,
-            List<Class<? extends Exception>> declines, boolean hasLevel) { }
+            List<Class<? extends Exception>> declines) { }
 
     /** A request that is safe to repeat. */
     public static final class Request {
@@ -115,36 +112,20 @@ public final class Coordinator {
         }
     }
 
-    /** The token, its file and the level may be null. */
+    /** The token and its file may be null. */
     public Coordinator(List<String> servers, String token, Path tokenFile, SSLContext tls, Duration retryTime,
-            Compat compat, Options options) {
+            Options options) {
         this.servers = servers;
         this.token = token;
         this.tokenFile = tokenFile;
         this.retryTime = retryTime;
-        this.compat = compat;
         this.options = options;
         this.connections = new Connections(tls);
         this.answeredLast = servers.get(0);
     }
 
-    public Compat compat() {
-        return compat != null ? compat : Compat.unnamed();
-    }
-
     public Options options() {
         return options;
-    }
-
-    /** Warns once in a process, if no option or variable selects a level. */
-    public void warnIfLevelIsUnset() {
-        if (!options.hasLevel() && compat() == Compat.V0_5 && !WARNED_OF_LEVEL.get() && !WARNED_OF_LEVEL.getAndSet(true)) {
-            LOG.log(Level.WARNING, "TREATY_COORDINATOR_URL is not in use, and TREATY_COMPAT (treaty.compat) is not set,"
-                    + " so Treaty's newer safeguards are off, and a repeated call can"
-                    + " commit twice; set TREATY_COORDINATOR_URL (treaty.coordinator-url) in place of TREATY_SERVER, or"
-                    + " TREATY_COMPAT=" + Compat.ADVISED + ", or 0.5 to keep this behaviour without the warning"
-                    + (TestMode.isOn() ? ". In tests, use @TreatyTest" : ""));
-        }
     }
 
     /** The last answer may have come from a leader that only a redirect has named. */
@@ -170,7 +151,6 @@ public final class Coordinator {
     }
 
     private Map<String, Object> send(Request request, Duration limit) {
-        warnIfLevelIsUnset();
         TestMode test = TestMode.CURRENT.get();
         if (test != null) {
             return test.standIn().answer(request.name, request.path, request.xid, request.key,
@@ -224,8 +204,7 @@ public final class Coordinator {
         if (request.key != null) {
             headers.put("Idempotency-Key", request.key);
         }
-        boolean traces = compat().has(Behaviour.JOINS_TRACES) && BEGIN_PATHS.contains(request.path);
-        String traceparent = traces ? Trace.traceparent() : null;
+        String traceparent = BEGIN_PATHS.contains(request.path) ? Trace.traceparent() : null;
         if (traceparent != null) {
             headers.put("traceparent", traceparent);
         }

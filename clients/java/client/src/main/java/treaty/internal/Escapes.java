@@ -1,38 +1,22 @@
 package treaty.internal;
 
-import java.lang.System.Logger.Level;
-import java.util.Set;
-import java.util.concurrent.ConcurrentHashMap;
 import treaty.RejectedException;
 
-/** The rules for work that would escape its transaction. Each check throws RejectedException, or below its level warns once. */
+/** The rules for work that would escape its transaction. Each check throws RejectedException. */
 public final class Escapes {
     static final String PARTICIPANT_REMEDY = "a participant runs again after a failure, and its barrier cannot undo another"
             + " service's write. Make that service a participant too, or call it in Treaty.outside with an idempotency key";
 
-    private static final Set<Behaviour> WARNED = ConcurrentHashMap.newKeySet();
-
     private Escapes() { }
 
-    /** Returns whether the level has the behaviour. If not, it logs the behaviour's first hazard. */
-    public static boolean covers(Compat compat, Behaviour behaviour, String hazard) {
-        if (!compat.has(behaviour) && WARNED.add(behaviour)) {
-            Coordinator.LOG.log(Level.WARNING, "with TREATY_COMPAT=" + Compat.ADVISED + ", " + hazard);
-        }
-        return compat.has(behaviour);
-    }
-
-    private static void refuse(Scope scope, Compat compat, Behaviour behaviour, String work, String why) {
-        String text = work + " is refused, because " + why;
-        if (covers(compat, behaviour, text)) {
-            throw new RejectedException(text, scope.xid(), null, null);
-        }
+    private static RejectedException refusal(Scope scope, String work, String why) {
+        return new RejectedException(work + " is refused, because " + why, scope.xid(), null, null);
     }
 
     /** Checks a call that takes effect whatever the outcome of the transaction around it. */
-    public static void checkIndependent(Compat compat, String call, boolean inLocalTransaction) {
+    public static void checkIndependent(String call, boolean inLocalTransaction) {
         Scope scope = Context.current().scope();
-        checkUnjoined(scope, compat, call);
+        checkUnjoined(scope, call);
         String why;
         if (scope.isBlock()) {
             why = scope.xid() + " rolls back, and again in each attempt; use treaty.send or Treaty.afterCommit";
@@ -49,15 +33,15 @@ public final class Escapes {
         } else {
             return;
         }
-        refuse(scope, compat, Behaviour.REFUSES_INDEPENDENT_CALLS, call,
+        throw refusal(scope, call,
                 "it takes effect even if " + why + ". A call that is meant to be independent needs Treaty.outside");
     }
 
     /** Checks a block, or a write that is not on a barrier's connection, of code without an xid. */
-    public static void checkWrite(Scope scope, Compat compat, String work) {
-        checkUnjoined(scope, compat, work);
+    public static void checkWrite(Scope scope, String work) {
+        checkUnjoined(scope, work);
         if (scope.isBehindBarrier()) {
-            refuse(scope, compat, Behaviour.REFUSES_WRITES_BESIDE_BARRIER, work, "it would commit apart from the"
+            throw refusal(scope, work, "it would commit apart from the"
                     + " barrier's local transaction; write on the barrier's connection (in Spring, on its thread and"
                     + " DataSource, without REQUIRES_NEW), or use Treaty.outside (for a global transaction, with the"
                     + " propagation NOT_SUPPORTED)");
@@ -65,12 +49,11 @@ public final class Escapes {
     }
 
     /** Returns whether {@link #checkWrite} would throw. */
-    public static boolean refusesWrites(Scope scope, Compat compat) {
-        return scope.isReadOnly() || scope.isUnjoined() && compat.has(Behaviour.REFUSES_UNJOINED_WRITES)
-                || scope.isBehindBarrier() && compat.has(Behaviour.REFUSES_WRITES_BESIDE_BARRIER);
+    public static boolean refusesWrites(Scope scope) {
+        return scope.isUnjoined() || scope.isBehindBarrier();
     }
 
-    private static void checkUnjoined(Scope scope, Compat compat, String work) {
+    private static void checkUnjoined(Scope scope, String work) {
         if (scope.isReadOnly()) {
             scope.receipts().markRefused();
             throw new RejectedException(work + " is refused, because a participant has called " + scope.receipts().route()
@@ -78,7 +61,7 @@ public final class Escapes {
                     null, null, null);
         } else if (scope.isUnjoined()) {
             scope.receipts().withhold();
-            refuse(scope, compat, Behaviour.REFUSES_UNJOINED_WRITES, work, scope.receipts().route() + " does not join"
+            throw refusal(scope, work, scope.receipts().route() + " does not join"
                     + " its caller's transaction; add @JoinsTransaction here and on any route in between (for gRPC,"
                     + " list the method), or use Treaty.outside for work that a rollback should leave, as @Outside"
                     + " on an audit log's method");
@@ -86,12 +69,10 @@ public final class Escapes {
     }
 
     /** Checks a statement that can read a table. After the response, its rows cannot reach the caller. */
-    public static void checkRead(Scope scope, Compat compat) {
+    public static void checkRead(Scope scope) {
         if (scope.ignoresXid() && !scope.hasEnded()) {
-            if (compat.has(Behaviour.REFUSES_UNJOINED_READS)) {
-                scope.receipts().markRefused();
-            }
-            refuse(scope, compat, Behaviour.REFUSES_UNJOINED_READS, "a read", scope.receipts().route() + " does not join"
+            scope.receipts().markRefused();
+            throw refusal(scope, "a read", scope.receipts().route() + " does not join"
                     + " its caller's transaction, which could commit a value that is then rolled back; add"
                     + " @JoinsTransaction(required = false) (for gRPC, mayJoin), or use @Outside or Treaty.outside if an"
                     + " undecided value does no harm");
@@ -101,7 +82,7 @@ public final class Escapes {
     /** Checks a call that may write, to a listed service. */
     static void checkCall(Scope scope, String call) {
         if (scope == Scope.UNBOUND && !scope.coordinator().options().outside()) {
-            refuse(scope, scope.coordinator().compat(), Behaviour.REFUSES_UNBOUND_CALLS, call, "the thread "
+            throw refusal(scope, call, "the thread "
                     + Thread.currentThread().getName() + " may have lost its transaction's context; pass it on with"
                     + " Treaty.wrapExecutor, make a continuation's call on the transaction's thread, or use @Outside or"
                     + " Treaty.outside");

@@ -8,6 +8,7 @@ import java.net.http.HttpResponse;
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.util.Collection;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
@@ -42,6 +43,17 @@ public final class Http {
     public static final int BODY_MAX = 64 << 20;
 
     private Http() { }
+
+    /**
+     * Returns the value that counts of a header, whose values may be null. Repeated tokens or receipts are joined, as by
+     * a gateway, and so are invalid. Otherwise the first counts, so that a repeated conflict or refusal is not missed.
+     */
+    public static String valueOf(String name, Collection<String> values) {
+        if (values == null || values.isEmpty()) {
+            return null;
+        }
+        return name.equals(CALL_HEADER) || name.equals(RECEIPT_HEADER) ? String.join(", ", values) : values.iterator().next();
+    }
 
     public static HttpClient.Builder client() {
         return HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).proxy(HttpClient.Builder.NO_PROXY)

@@ -10,7 +10,7 @@ public final class NoReceipts {
     /** The error leaves a malformed entry out, because it may hold a password. */
     public NoReceipts(List<String> entries) {
         for (String entry : entries.stream().map(String::strip).filter(text -> !text.isEmpty()).toList()) {
-            if (entry.matches("\\w+://[^/@?#]+(/[^?#*]*)?") && Origins.of(entry) != null) {
+            if (isUrlPrefix(entry)) {
                 prefixes.add(Origins.withPath(entry).replaceFirst("/*$", "/"));
             } else if (entry.matches("/?[A-Za-z_][\\w.$]*(/[\\w$]*)?")) {
                 prefixes.add(entry.replaceFirst("^/", "").replaceFirst("/*$", "/"));
@@ -19,6 +19,12 @@ public final class NoReceipts {
                         + " (treaty.no-receipts) is not of the form http[s]://host[:port][/path] or service[/method]");
             }
         }
+    }
+
+    private static boolean isUrlPrefix(String entry) {
+        String origin = entry.matches("\\w+://[^/@?#*]+(/[^?#*]*)?") ? Origins.of(entry) : null;
+        String port = origin == null ? "" : origin.substring(origin.lastIndexOf(':') + 1);
+        return port.matches("\\d{1,5}") && Integer.parseInt(port) <= 65535;
     }
 
     /** The target comes from {@link Origins#withPath}, or is service/method. A prefix matches whole segments. */

@@ -21,8 +21,6 @@ public final class OutgoingCall {
     private final Scope scope;
     private final String name;
     private final boolean mayWrite;
-    /** Null if the code is in no transaction, execution or participant. */
-    private final Compat compat;
     /** Whether the call is a participant's, directly or through other services. */
     private final boolean readOnly;
     private final String token;
@@ -42,16 +40,13 @@ public final class OutgoingCall {
             Escapes.checkCall(scope, name);
         }
         if (scope.xid() == null && !scope.isUnjoined() && !scope.isBehindBarrier()) {
-            compat = null;
             readOnly = false;
             token = null;
             return;
         }
         Coordinator coordinator = scope.coordinator();
-        compat = coordinator.compat();
-        readOnly = scope.isReadOnly() || scope.isBehindBarrier() && compat.has(Behaviour.REFUSES_PARTICIPANT_WRITES);
-        boolean asks = (readOnly || scope.isUnjoined() || scope.xid() != null && compat.has(Behaviour.ASKS_FOR_RECEIPTS))
-                && !coordinator.options().noReceipts().lists(target) && !TestMode.isOn();
+        readOnly = scope.isReadOnly() || scope.isBehindBarrier();
+        boolean asks = !coordinator.options().noReceipts().lists(target) && !TestMode.isOn();
         token = asks ? Receipts.newToken(mayWrite) : null;
         if (mayWrite && (!asks || scope.hasEnded())) { // an execution that has ended refuses the effect
             scope.receipts().addEffect(coordinator);
@@ -74,17 +69,14 @@ public final class OutgoingCall {
         String xid = scope.xid();
         if (xid != null && xid.equals(header.apply(Http.CONFLICT_HEADER))) {
             scope.markConflict(header.apply(Http.ROW_HEADER));
-            if (compat.has(Behaviour.ASKS_FOR_RECEIPTS)) {
-                var conflict = new ConflictException(name + " met a lock conflict in " + xid
-                        + "; run the transaction again", xid, "lock_conflict", null);
-                scope.lose(name + " met a lock conflict", conflict);
-                return success ? conflict : null;
-            }
+            var conflict = new ConflictException(name + " met a lock conflict in " + xid + "; run the transaction again",
+                    xid, "lock_conflict", null);
+            scope.lose(name + " met a lock conflict", conflict);
+            return success ? conflict : null;
         }
         if (token == null) {
             return null;
-        } else if (token.equals(header.apply(Http.REFUSED_HEADER))
-                && (readOnly || compat.has(Behaviour.REFUSES_UNJOINED_READS))) {
+        } else if (token.equals(header.apply(Http.REFUSED_HEADER))) {
             return refused(success);
         }
         List<String> found = Receipts.keysOf(header.apply(Http.RECEIPT_HEADER), token);
@@ -106,10 +98,8 @@ public final class OutgoingCall {
                         + " it in Treaty.outside with an idempotency key");
             }
             return null;
-        } else if (thrown && compat.has(Behaviour.HANDS_OVER_DECLINES)) {
-            return declined();
         }
-        return compat.has(Behaviour.ASKS_FOR_RECEIPTS) ? fail(missingReceipt(name)) : null;
+        return thrown ? declined() : fail(missingReceipt(name));
     }
 
     private TreatyException refused(boolean success) {

@@ -139,7 +139,7 @@ public final class Receipts {
             coordinator.send(request(coordinator, key, "open"));
             openAt = coordinator;
         } catch (TreatyException e) {
-            scope.drop(e, coordinator.compat());
+            scope.drop(e);
             String text = e.getMessage() + "; the caller of " + route + " asks for a receipt, so this service needs"
                     + " TREATY_COORDINATOR_URL and a token, unless the caller lists it in TREATY_NO_RECEIPTS";
             throw e instanceof UnavailableException ? new UnavailableException(text, e.xid(), e.code(), e.getCause())

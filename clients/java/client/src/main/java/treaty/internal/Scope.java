@@ -1,6 +1,5 @@
 package treaty.internal;
 
-import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.LinkedHashSet;
@@ -8,7 +7,6 @@ import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.ReentrantLock;
@@ -53,11 +51,10 @@ public final class Scope {
     private static final Pattern XID = Pattern.compile("[A-Za-z0-9._:\\[\\]-]{1,108}:[1-9][0-9]{0,18}");
     private static final String DROPPED =
             "a statement met a lock conflict, a refusal or a failed registration, and was not repeated";
-    private static final AtomicBoolean WARNED_OF_DROPPED = new AtomicBoolean();
 
     private final String xid;
     private final boolean block;
-    private final AtomicReference<Dropped> dropped = new AtomicReference<>();
+    private final AtomicReference<Problem> dropped = new AtomicReference<>();
     /** The last own conflict that no later write has overcome. */
     private final AtomicReference<Throwable> openConflict = new AtomicReference<>();
     private final StatementConflicts statementConflicts = new StatementConflicts();
@@ -97,8 +94,6 @@ public final class Scope {
             return cause instanceof RolledBackException ? text : text + "; " + advice;
         }
     }
-
-    private record Dropped(Throwable cause, Compat compat) { }
 
     private Scope(String xid, boolean block) {
         this(xid, block, IncomingCall.NONE);
@@ -308,8 +303,8 @@ public final class Scope {
     }
 
     /** Records a request's failure that Treaty has caused, and that a framework may swallow. */
-    public void drop(Throwable cause, Compat compat) {
-        dropped.set(new Dropped(cause, compat));
+    public void drop(Throwable cause) {
+        dropped.set(new Problem(DROPPED, cause));
     }
 
     /** Records a statement's lock conflict. The statement is its texts and values, or null if nothing can repeat it. */
@@ -326,7 +321,7 @@ public final class Scope {
 
     /** Call it before a statement, and run the result after its success. Any write is the repeat of dropped work. */
     public Runnable startRepeat(boolean writes, Supplier<Object[]> statement) {
-        Dropped repeats = dropped.get();
+        Problem repeats = dropped.get();
         Throwable overcomes = openConflict.get();
         List<StatementConflicts.Conflict> noted = statementConflicts.open();
         return () -> {
@@ -355,17 +350,6 @@ public final class Scope {
 
     boolean hasDropped() {
         return dropped.get() != null;
-    }
-
-    private Problem checkDropped() {
-        Dropped last = dropped.get();
-        if (last != null && last.compat().has(Behaviour.FAILS_DROPPED_WORK)) {
-            return new Problem(DROPPED, last.cause());
-        } else if (last != null && !WARNED_OF_DROPPED.getAndSet(true)) {
-            Coordinator.LOG.log(Level.WARNING, "a joined request reports no error, although " + DROPPED
-                    + "; set TREATY_COMPAT=" + Compat.ADVISED + ", so that it fails");
-        }
-        return null;
     }
 
     /** Adds work, described as in "a try is still in flight". Returns null if the block has ended. */
@@ -435,7 +419,7 @@ public final class Scope {
             }
             Problem problem = lost != null ? lost : unfinished(streams, own);
             problem = problem != null ? problem : statementConflict();
-            problem = problem != null ? problem : checkDropped();
+            problem = problem != null ? problem : dropped.get();
             return problem != null || receipts.isAsked() ? problem : declined(); // an execution sends TX-Thrown instead
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();

@@ -1,6 +1,5 @@
 package treaty.jdbc;
 
-import java.lang.System.Logger.Level;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
@@ -12,9 +11,7 @@ import treaty.Computation;
 import treaty.ConflictException;
 import treaty.TreatyException;
 import treaty.internal.Backoff;
-import treaty.internal.Behaviour;
 import treaty.internal.Context;
-import treaty.internal.Coordinator;
 import treaty.internal.Scope;
 import treaty.jdbc.SqlText.Kind;
 import treaty.jdbc.SqlText.Lock;
@@ -27,6 +24,7 @@ import treaty.jdbc.SqlText.Lock;
  * Both are left to the extension's hook where that is active.
  */
 final class DirectSession extends Session {
+    private static final int CAPTURE_VERSION_MIN = 5;
     private static final Duration REPEAT_TIME = Duration.ofSeconds(10);
     /** In the seal's result for a branch that has changed nothing. */
     private static final Pattern ONLY_LOCKS = Pattern.compile("\"verb\" *: *\"LOCK\"");
@@ -35,8 +33,6 @@ final class DirectSession extends Session {
     private Membership membership = Membership.NONE;
     /** Whether the last join has found treaty.reads. */
     private boolean probes;
-    /** Null unless it has also found compile_text(). */
-    private ProbeCache compiledProbes;
     /** Whether the last join has found the extension's hook active. It holds only for that local transaction. */
     private boolean hooked;
     /** Of the cursors that the local transaction has declared. */
@@ -61,7 +57,22 @@ final class DirectSession extends Session {
         this.url = url;
     }
 
-    static SQLException noCapture(SQLException cause) {
+    /** Throws unless the session's database has capture's functions, in a version that this class works with. */
+    static void requireCapture(Session session, SQLException notAProxy) throws SQLException {
+        if (session.query("SELECT pg_catalog.to_regprocedure('treaty_at.seal(text)')") == null) {
+            throw noCapture(notAProxy);
+        }
+        // Version 1 has no version().
+        int version = session.query("SELECT pg_catalog.to_regprocedure('treaty_at.version()')") == null ? 1
+                : Integer.parseInt(session.query("SELECT treaty_at.version()"));
+        if (version < CAPTURE_VERSION_MIN) {
+            throw new SQLException("refused: capture's functions in the database " + session.connection.getCatalog()
+                    + " have version " + version + ", and this package needs " + CAPTURE_VERSION_MIN + " or later;"
+                    + " run \"treaty at install DSN\"", "0A000");
+        }
+    }
+
+    private static SQLException noCapture(SQLException cause) {
         return new SQLException("this database has neither capture nor a proxy: run \"treaty at install DSN\" and"
                 + " \"treaty agent\", or connect through treaty-proxy", cause.getSQLState(), cause);
     }
@@ -150,9 +161,9 @@ final class DirectSession extends Session {
             }
             return call.call();
         }
-        boolean waits = lock != Lock.NONE && context.scope().xid() != null && canWait();
-        boolean keeps = waits && keepsRowLocks(context) && canKeep(); // capture finds the locked rows by the plan
-        boolean probed = (probes || keeps) && context.scope().xid() != null && text.scans() != SqlText.Scans.NONE;
+        boolean waits = lock != Lock.NONE && context.scope().xid() != null;
+        // Capture finds the locked rows, which it keeps locked, by the plan.
+        boolean probed = (probes || waits) && context.scope().xid() != null && text.scans() != SqlText.Scans.NONE;
         Computation<Object, SQLException> wait = () -> {
             if (waits) {
                 lockWait = () -> waitAfter("wait_for_locked_rows(" + (lock == Lock.KEY_SHARE) + ")");
@@ -168,28 +179,10 @@ final class DirectSession extends Session {
         return result;
     }
 
-    private boolean keepsRowLocks(Context context) {
-        return hook.coordinator(context).compat().has(Behaviour.KEEPS_ROW_LOCKS);
-    }
-
-    private boolean canKeep() throws SQLException {
-        if (hook.canKeep().getOrDefault(url, false)) {
-            return true;
-        }
-        boolean found = query("SELECT pg_catalog.to_regproc('treaty_at.keep_locked_rows')") != null;
-        if (hook.canKeep().put(url, found) == null && !found) {
-            Coordinator.LOG.log(Level.WARNING, "capture's functions in the database " + connection.getCatalog()
-                    + " are older than 0.9.0, so the lock of a locking read ends at the local commit;"
-                    + " run \"treaty at install\" again");
-        }
-        return found;
-    }
-
     /** The wait for locked rows precedes after_read(), which forgets the rows that have changed meanwhile. */
     private Object callWithProbe(boolean repeatable, Computation<Object, SQLException> call,
             Computation<Object, SQLException> waitForLockedRows) throws SQLException {
-        boolean countsCalls = hook.coordinator(Context.current()).compat().has(Behaviour.WIDENS_BATCHES_AFTER_CALLS);
-        var probe = new ReadProbe(connection, postgres, url, compiledProbes, countsCalls, call);
+        var probe = new ReadProbe(connection, postgres, url, probes ? hook.compiledProbes() : null, call);
         ReadProbe.Next next = probe.before(repeatable);
         Object result = call.call();
         if (next == ReadProbe.Next.AFTER_TEXT) {
@@ -212,40 +205,17 @@ final class DirectSession extends Session {
         return result;
     }
 
-    /** Calling a function that capture lacks would abort the transaction. */
-    private boolean canWait() throws SQLException {
-        if (hook.canWait().getOrDefault(url, false)) {
-            return true;
-        }
-        boolean found = query("SELECT pg_catalog.to_regprocedure('treaty_at.wait_for_locked_rows(boolean)')") != null;
-        if (hook.canWait().put(url, found) == null && !found) {
-            Coordinator.LOG.log(Level.WARNING, "capture's functions in the database " + connection.getCatalog()
-                    + " are from 0.5.0, so locking reads do not wait for undecided rows;"
-                    + " run \"treaty at install\" again");
-        }
-        return found;
-    }
-
     private Object waitAfter(String function) throws SQLException {
         try {
             send("SELECT treaty_at." + function);
             return null;
         } catch (SQLException e) {
             waitFailed = true;
-            if (isMissing(e)) {
-                hook.canWait().remove(url);
-                hook.canKeep().remove(url);
-            }
             if (!postgres.isAborted()) { // the driver's autosave has undone the wait, but not the statement
                 refusal = e;
             }
             throw e;
         }
-    }
-
-    /** The server lacks a schema or a function. */
-    private static boolean isMissing(SQLException error) {
-        return "3F000".equals(error.getSQLState()) || "42883".equals(error.getSQLState());
     }
 
     /** Joins the context's global transaction, or says whether code without one may write. */
@@ -269,35 +239,26 @@ final class DirectSession extends Session {
                     + " so it cannot join " + xid + "; end it first", "25000");
         } else {
             if (membership != Membership.JOINED || !xid.equals(local.scope().xid())) {
-                join(begin, context);
+                join(begin, context.scope());
             }
             local = open == null ? context : local;
         }
     }
 
-    private void join(String begin, Context context) throws SQLException {
-        Scope scope = context.scope();
-        boolean relies = hook.coordinator(Context.current()).compat().has(Behaviour.RELIES_ON_DETECTOR);
-        boolean inherits = hook.coordinator(context).compat().has(Behaviour.INHERITS_WAITING_READS);
+    private void join(String begin, Scope scope) throws SQLException {
         String join = "SELECT pg_catalog.set_config('treaty.probes', 'on', true)"
-                + (inherits ? ", pg_catalog.set_config('treaty.inherits', 'on', true)" : "")
-                + ", pg_catalog.set_config('treaty.deadlocks', '" + (relies ? "full" : "basic") + "', true)"
+                + ", pg_catalog.set_config('treaty.inherits', 'on', true)"
+                + ", pg_catalog.set_config('treaty.deadlocks', 'full', true)"
                 + ", treaty_at.join('" + scope.xid() + "', seal => true)"
                 + (scope.queues() ? ", pg_catalog.set_config('treaty.queue', 'on', true)" : "")
-                + (keepsRowLocks(context) ? ", pg_catalog.set_config('treaty.keeps', 'on', true)" : "");
+                + ", pg_catalog.set_config('treaty.keeps', 'on', true)";
         try {
             String reads = query(begin + "SELECT " + ReadProbe.confirm(scope.xid()) + " FROM (" + join + ") joined");
-            if (reads.equals("missing")) {
-                refusal = new SQLException("refused: a session of " + scope.xid() + " has treaty.reads, but capture in its"
-                        + " database cannot make reads wait; run \"treaty at install --wait-reads\"", "0A000");
-                throw refusal;
-            }
             probes = !reads.startsWith("off");
             hooked = reads.endsWith("hooked");
-            compiledProbes = reads.equals("on, compiled") ? hook.compiledProbes() : null;
             membership = Membership.JOINED;
         } catch (SQLException e) {
-            if (isMissing(e)) {
+            if ("3F000".equals(e.getSQLState()) || "42883".equals(e.getSQLState())) { // no such schema or function
                 hook.direct().clear();
                 throw noCapture(e);
             }
@@ -358,7 +319,7 @@ final class DirectSession extends Session {
         }
         String xid = local.scope().xid();
         if (membership == Membership.MUST_REJOIN) {
-            join("", local);
+            join("", local.scope());
         }
         String branch = query("SELECT treaty_at.seal('" + xid + "')");
         if (branch != null && ONLY_LOCKS.matcher(branch).find()) {

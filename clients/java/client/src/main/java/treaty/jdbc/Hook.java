@@ -6,12 +6,10 @@ import java.lang.reflect.Proxy;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.SQLFeatureNotSupportedException;
-import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
 import javax.sql.DataSource;
-import treaty.internal.Behaviour;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.Scope;
@@ -20,12 +18,8 @@ import treaty.internal.Scope;
 public final class Hook {
     private final Coordinator coordinator;
     private final boolean outsideByDefault;
-    /** The JDBC URLs that lead to PostgreSQL with capture. A routing DataSource has several. */
+    /** The JDBC URLs that lead to PostgreSQL with a supported version of capture. A routing DataSource has several. */
     private final Set<String> direct = ConcurrentHashMap.newKeySet();
-    /** For those URLs, whether capture has wait_for_locked_rows(). Only true is trusted. */
-    private final Map<String, Boolean> canWait = new ConcurrentHashMap<>();
-    /** Likewise, whether it has keep_locked_rows(). */
-    private final Map<String, Boolean> canKeep = new ConcurrentHashMap<>();
     private final ProbeCache compiledProbes = new ProbeCache();
     private final AtomicBoolean warnedOfWrapper = new AtomicBoolean();
 
@@ -83,14 +77,6 @@ public final class Hook {
         return direct;
     }
 
-    Map<String, Boolean> canKeep() {
-        return canKeep;
-    }
-
-    Map<String, Boolean> canWait() {
-        return canWait;
-    }
-
     ProbeCache compiledProbes() {
         return compiledProbes;
     }
@@ -105,7 +91,7 @@ public final class Hook {
     /** Returns the transaction that waits for the thread's outside code, which must not wait for its rows, or null. */
     String outsideOf() {
         Context outer = Context.enclosing();
-        return outer != null && coordinator(outer).compat().has(Behaviour.KEEPS_ROW_LOCKS) ? outer.scope().xid() : null;
+        return outer == null ? null : outer.scope().xid();
     }
 
     Coordinator coordinator(Context context) {

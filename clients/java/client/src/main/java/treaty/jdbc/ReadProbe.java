@@ -29,7 +29,7 @@ final class ReadProbe {
     private final Connection connection;
     private final Postgres postgres;
     private final String url;
-    /** Null if capture cannot compile, and once a compiled probe has followed the call in vain. */
+    /** Null unless reads wait, and once a compiled probe has followed the call in vain. */
     private ProbeCache cache;
     /** Null if the call has no plans. */
     private final StatementCall call;
@@ -43,13 +43,13 @@ final class ReadProbe {
     /** What must follow the call. */
     enum Next { NOTHING, AFTER_READ, AFTER_TEXT }
 
-    ReadProbe(Connection connection, Postgres postgres, String url, ProbeCache cache, boolean countsCalls,
+    ReadProbe(Connection connection, Postgres postgres, String url, ProbeCache cache,
             Computation<Object, SQLException> code) throws SQLException {
         this.connection = connection;
         this.postgres = postgres;
         this.url = url;
         this.cache = cache;
-        call = code instanceof StatementCall own && canPlanAhead(own.queries(), countsCalls) ? own : null;
+        call = code instanceof StatementCall own && canPlanAhead(own.queries()) ? own : null;
         timeout = call == null ? 0 : call.statement().getQueryTimeout();
     }
 
@@ -64,23 +64,19 @@ final class ReadProbe {
                 + " pg_catalog.current_setting('treaty.default_reads', true)) = ''"
                 + " THEN pg_catalog.concat(pg_catalog.set_config('treaty.probes', 'off', true),"
                 + " CASE WHEN " + hooked + " THEN ', hooked' END)"
-                + " WHEN " + hooked + " THEN 'on, hooked'"
-                + " WHEN pg_catalog.to_regproc('treaty_at.compile_text') IS NOT NULL THEN 'on, compiled'"
-                + " WHEN pg_catalog.to_regprocedure('treaty_at.before_read(text)') IS NULL THEN 'missing' ELSE 'on' END";
+                + " WHEN " + hooked + " THEN 'on, hooked' ELSE 'on' END";
     }
 
     /**
      * A batch's plans are made before it runs, so no statement may change what a later one means.
-     * With `countsCalls`, any statement but a write might, such as a CALL.
+     * Any statement but a write might, such as a CALL.
      */
-    private boolean canPlanAhead(List<Query> queries, boolean countsCalls) {
+    private boolean canPlanAhead(List<Query> queries) {
         return queries.size() <= 1 || queries.size() <= STATEMENTS_MAX
                 && queries.stream().limit(queries.size() - 1).map(Query::sql).distinct().allMatch(sql -> {
                     SqlText text = classify(sql);
-                    String lower = sql.toLowerCase(Locale.ROOT);
-                    return (text.isPlainWrite() || text.writes() && text.scans() == Scans.PLAN
-                            || !countsCalls && !lower.matches("(?s).*\\b(set|reset|discard|create|alter|drop)\\s.*"))
-                            && !lower.matches("(?s).*(set_config|pg_settings).*");
+                    return (text.isPlainWrite() || text.writes() && text.scans() == Scans.PLAN)
+                            && !sql.toLowerCase(Locale.ROOT).matches("(?s).*(set_config|pg_settings).*");
                 });
     }
 

@@ -14,7 +14,6 @@ import treaty.RejectedException;
 import treaty.Treaty;
 import treaty.TreatyException;
 import treaty.UnavailableException;
-import treaty.internal.Behaviour;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.Escapes;
@@ -88,11 +87,11 @@ abstract class Session {
                         e.getSQLState(), e.getErrorCode(), e);
             }
             proxy.rollBack();
-            if (proxy.query("SELECT pg_catalog.to_regprocedure('treaty_at.seal(text)')") == null) {
+            try {
+                DirectSession.requireCapture(proxy, e);
+            } finally {
                 proxy.rollBack();
-                throw DirectSession.noCapture(e);
             }
-            proxy.rollBack();
         }
         hook.direct().add(server.getURL());
         return new DirectSession(hook, connection, postgres, server.getURL());
@@ -117,7 +116,6 @@ abstract class Session {
         }
         if (scope.xid() != null && text.statesWrite()) {
             scope.receipts().noteAttempt();
-            hook.coordinator(context).warnIfLevelIsUnset();
         }
         Context allowed = scope.xid() == null ? restrict(context, text) : context;
         Supplier<Object[]> identity = () -> call instanceof StatementCall own && !text.ends() ? own.identity() : null;
@@ -133,9 +131,8 @@ abstract class Session {
             scope.note(e);
             if (failsAttempt(context, e)) {
                 scope.noteStatementConflict(identity.get(), e);
-            } else if (scope.xid() != null && !scope.isBlock()
-                    && (Treaty.isConflict(e) || REFUSAL_STATES.contains(String.valueOf(e.getSQLState())))) {
-                scope.drop(e, hook.coordinator(context).compat());
+            } else if (scope.xid() != null && !scope.isBlock() && REFUSAL_STATES.contains(String.valueOf(e.getSQLState()))) {
+                scope.drop(e);
             } else if (allowed != context && REFUSAL_STATES.contains(String.valueOf(e.getSQLState()))) {
                 checkWrite(context, "a statement that may write", e);
             }
@@ -148,9 +145,8 @@ abstract class Session {
         return error;
     }
 
-    private boolean failsAttempt(Context context, SQLException error) {
-        return context.scope().xid() != null && Treaty.isConflict(error)
-                && hook.coordinator(context).compat().has(Behaviour.FAILS_SWALLOWED_CONFLICTS);
+    private static boolean failsAttempt(Context context, SQLException error) {
+        return context.scope().xid() != null && Treaty.isConflict(error);
     }
 
     /**
@@ -176,13 +172,12 @@ abstract class Session {
             checkWrite(context, "a write", null);
         } else if (text.mayRead()) {
             try {
-                Escapes.checkRead(scope, hook.coordinator(context).compat());
+                Escapes.checkRead(scope);
             } catch (RejectedException e) {
                 throw new SQLException(e.getMessage(), "0A000");
             }
         }
-        return Escapes.refusesWrites(scope, hook.coordinator(context).compat())
-                ? new Context(Scope.UNBOUND, context.coordinator(), null) : context;
+        return Escapes.refusesWrites(scope) ? new Context(Scope.UNBOUND, context.coordinator(), null) : context;
     }
 
     /** Hibernate advances a counter table, MySQL's stand-in for a sequence, on a connection of its own. */
@@ -191,9 +186,9 @@ abstract class Session {
                 frames -> frames.anyMatch(frame -> frame.getClassName().startsWith("org.hibernate.id.enhanced.")));
     }
 
-    private void checkWrite(Context context, String work, SQLException cause) throws SQLException {
+    private static void checkWrite(Context context, String work, SQLException cause) throws SQLException {
         try {
-            Escapes.checkWrite(context.scope(), hook.coordinator(context).compat(), work);
+            Escapes.checkWrite(context.scope(), work);
         } catch (RejectedException e) {
             throw new SQLException(e.getMessage(), "0A000", cause);
         }

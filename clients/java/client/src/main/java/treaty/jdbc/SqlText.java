@@ -15,7 +15,7 @@ final class SqlText {
     private static final Set<String> RUNS =
             Set.of("CALL", "DO", "EXECUTE", "COPY", "FETCH", "MOVE", "TRUNCATE", "{");
     private static final Set<String> PASSIVE = Set.of("SET", "SHOW", "LOCK", "RESET", "DISCARD");
-    private static final Set<String> QUERIES = Set.of("SELECT", "WITH", "VALUES", "TABLE", "EXPLAIN");
+    private static final Set<String> QUERIES = Set.of("SELECT", "WITH", "VALUES", "TABLE", "DECLARE", "EXPLAIN");
     private static final Set<String> SCANS =
             Set.of("SELECT", "WITH", "VALUES", "TABLE", "UPDATE", "DELETE", "MERGE", "DECLARE", "EXECUTE");
     /** The body of a DO is a string, and still has its comments. */
@@ -112,7 +112,7 @@ final class SqlText {
         return plainWrite;
     }
 
-    /** A statement is a CALL or TRUNCATE. */
+    /** A statement is a CALL, TRUNCATE or COPY FROM. */
     boolean calls() {
         return calls;
     }
@@ -163,11 +163,13 @@ final class SqlText {
         String previous = "";
         boolean parenthesis = false;
         boolean write = false;
+        boolean hasTo = false;
         String clause = ""; // the words since the last FOR, while they may become a locking clause
         Lock locks = Lock.NONE;
         for (String raw = lexer.next(); !raw.isEmpty() && !raw.equals(";"); raw = lexer.next()) {
             String token = raw.toUpperCase(Locale.ROOT);
             namesTable |= token.equals("FROM") || token.equals("TABLE");
+            hasTo |= token.equals("TO");
             if (token.equals("FOR")) {
                 clause = token;
             } else if (!clause.isEmpty()) {
@@ -211,7 +213,7 @@ final class SqlText {
             kind = kind.controls() ? kind : Kind.QUERY;
             writes |= write;
             plainWrite = WRITES.contains(head[0]);
-            calls |= head[0].equals("CALL") || head[0].equals("TRUNCATE")
+            calls |= head[0].equals("CALL") || head[0].equals("TRUNCATE") || head[0].equals("COPY") && !hasTo
                     || head[0].equals("{") && head[1].equals("CALL");
             mayWrite |= runs || parenthesis;
             changesRows |= runs || parenthesis && QUERIES.contains(head[0]);

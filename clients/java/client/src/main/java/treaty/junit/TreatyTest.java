@@ -9,8 +9,7 @@ import java.lang.annotation.Target;
 import org.junit.jupiter.api.extension.ExtendWith;
 
 /**
- * Runs a class's tests {@linkplain WithoutCoordinator without a coordinator}, at the level that
- * {@code TREATY_COORDINATOR_URL} selects in production. An explicit level wins. Subclasses and nested classes inherit it.
+ * Runs a class's tests {@linkplain WithoutCoordinator without a coordinator}. Subclasses and nested classes inherit it.
  */
 @Documented
 @Inherited

@@ -7,7 +7,6 @@ import org.junit.jupiter.api.extension.BeforeEachCallback;
 import org.junit.jupiter.api.extension.ExtensionContext;
 import org.junit.jupiter.api.extension.ParameterContext;
 import org.junit.jupiter.api.extension.ParameterResolver;
-import org.junit.platform.commons.support.AnnotationSupport;
 import treaty.internal.TestMode;
 
 /**
@@ -59,9 +58,7 @@ public final class WithoutCoordinator
     private static void enter(ExtensionContext context, String testName) {
         Frame outer = context.getStore(NAMESPACE).get(Frame.class, Frame.class);
         var recorder = new Recorder();
-        boolean isAtNewLevel = outer != null && outer.mode().isAtNewLevel()
-                || AnnotationSupport.isAnnotated(context.getTestClass(), TreatyTest.class);
-        var mode = new TestMode(recorder::answer, testName, isAtNewLevel);
+        var mode = new TestMode(recorder::answer, testName);
         var frame = new Frame(recorder, mode, outer == null ? null : outer.mode());
         if (!TestMode.CURRENT.compareAndSet(frame.outer(), frame.mode())) {
             throw new IllegalStateException("Treaty's test mode is already on for another test; it covers the whole JVM,"

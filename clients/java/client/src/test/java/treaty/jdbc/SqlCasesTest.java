@@ -6,7 +6,6 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
-import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Locale;
@@ -21,14 +20,8 @@ import treaty.internal.Json;
 final class SqlCasesTest {
     @TestFactory
     Stream<DynamicTest> theClassifierAgreesWithTheSharedCases() throws IOException {
-        List<String> cases = new ArrayList<>();
-        for (String line : Files.readAllLines(Path.of("../../sql_cases.txt"))) {
-            if (line.startsWith("java: ")) {
-                cases.set(cases.size() - 1, line.substring("java: ".length()));
-            } else if (line.matches("(\\w+|scans:) .*")) {
-                cases.add(line);
-            }
-        }
+        List<String> cases = Files.readAllLines(Path.of("../../sql_cases.txt")).stream()
+                .filter(line -> line.matches("(\\w+|scans:) .*")).toList();
         assertFalse(cases.isEmpty());
         return DynamicTest.stream(cases.stream(), line -> line, SqlCasesTest::check);
     }

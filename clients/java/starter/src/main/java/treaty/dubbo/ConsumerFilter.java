@@ -13,6 +13,7 @@ import treaty.TreatyException;
 import treaty.internal.Context;
 import treaty.internal.OutgoingCall;
 import treaty.internal.Scope;
+import treaty.internal.Variables;
 
 /**
  * Dubbo's filter {@code treaty-consumer}. It sends the thread's xid, and the transaction waits for the call.
@@ -25,6 +26,11 @@ public final class ConsumerFilter implements Filter {
     /** Dubbo's own services, which neither write nor give receipts. */
     private static final Pattern INFRASTRUCTURE = Pattern.compile(
             "org\\.apache\\.dubbo\\.(metadata|metrics|monitor)\\.|(io\\.)?grpc\\.(health|reflection)\\.");
+
+    /** Is called by Dubbo. */
+    public ConsumerFilter() {
+        Variables.checkCompat();
+    }
 
     @Override
     public Result invoke(Invoker<?> invoker, Invocation invocation) {

@@ -27,6 +27,7 @@ import treaty.internal.Coordinator;
 import treaty.internal.IncomingCall;
 import treaty.internal.OutsideWrites;
 import treaty.internal.Scope;
+import treaty.internal.Variables;
 import treaty.spring.JoinsTransaction;
 import treaty.spring.internal.Synchronizations;
 
@@ -39,6 +40,11 @@ public final class ProviderFilter implements Filter {
     private static final Duration DEFAULT_TIMEOUT = Duration.ofMinutes(1);
 
     private final Set<String> warned = ConcurrentHashMap.newKeySet();
+
+    /** Is called by Dubbo. */
+    public ProviderFilter() {
+        Variables.checkCompat();
+    }
 
     @Override
     public Result invoke(Invoker<?> invoker, Invocation invocation) {

@@ -7,6 +7,7 @@ import java.io.IOException;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Locale;
@@ -44,7 +45,7 @@ final class Exchange {
 
     Exchange(HttpServletRequest request, HttpServletResponse response) {
         this.request = new RereadRequest(request);
-        this.token = request.getHeader(Http.CALL_HEADER);
+        this.token = header(request, Http.CALL_HEADER);
         this.response = new HeldResponse(response, isAsked());
         this.wire = response;
         request.setAttribute(Exchange.class.getName(), this);
@@ -62,6 +63,10 @@ final class Exchange {
         return response;
     }
 
+    static String header(HttpServletRequest request, String name) {
+        return Http.valueOf(name, Collections.list(request.getHeaders(name)));
+    }
+
     boolean isAsked() {
         return Receipts.isToken(token);
     }
@@ -77,7 +82,7 @@ final class Exchange {
     private Context newContext(String xid) {
         Object pattern = request.getAttribute(HandlerMapping.BEST_MATCHING_PATTERN_ATTRIBUTE);
         Scope scope = Scope.ofRequest(xid,
-                IncomingCall.of(request.getMethod() + " " + Objects.toString(pattern, "/"), request::getHeader));
+                IncomingCall.of(request.getMethod() + " " + Objects.toString(pattern, "/"), name -> header(request, name)));
         boolean redirected = needsReceipt() && Http.SAFE_METHODS.contains(request.getMethod());
         // A route that does not join may have written, and then forwarded to this one.
         if (redirected || handling != null && handling.scope().receipts().end() == null) {

@@ -3,9 +3,7 @@ package treaty.spring;
 import static org.springframework.transaction.support.TransactionSynchronization.STATUS_COMMITTED;
 import static org.springframework.transaction.support.TransactionSynchronization.STATUS_ROLLED_BACK;
 
-import java.lang.System.Logger.Level;
 import java.lang.reflect.Method;
-import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.context.ApplicationEvent;
@@ -18,19 +16,14 @@ import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.PatternMatchUtils;
-import treaty.internal.Behaviour;
 import treaty.internal.Context;
-import treaty.internal.Coordinator;
 import treaty.internal.Scope;
-import treaty.spring.internal.Levels;
 
 /** Makes a TransactionalEventListener wait for the global outcome. {@link GlobalTransaction} has the rules. */
 final class GlobalEventListenerFactory extends RestrictedTransactionalEventListenerFactory {
-    private final boolean refusesEarly;
     private final String[] allowedEarly;
 
     GlobalEventListenerFactory(Environment environment) {
-        refusesEarly = Levels.of(environment).has(Behaviour.REFUSES_EARLY_LISTENERS);
         allowedEarly = Binder.get(environment).bind("treaty.early-listeners", String[].class).orElse(new String[0]);
         setOrder(getOrder() - 1); // ahead of Spring's own
     }
@@ -42,7 +35,6 @@ final class GlobalEventListenerFactory extends RestrictedTransactionalEventListe
     }
 
     private final class Listener extends TransactionalApplicationListenerMethodAdapter {
-        private final AtomicBoolean warned = new AtomicBoolean();
         private final String name;
 
         Listener(String beanName, Class<?> type, Method method) {
@@ -57,27 +49,21 @@ final class GlobalEventListenerFactory extends RestrictedTransactionalEventListe
                 super.onApplicationEvent(event);
             } else if (scope.isBlock()) {
                 defer(scope, event);
-            } else {
-                if (!PatternMatchUtils.simpleMatch(allowedEarly, name)) {
-                    refuseOrWarn(scope, event);
-                }
+            } else if (PatternMatchUtils.simpleMatch(allowedEarly, name) || !shouldHandle(event)) {
                 super.onApplicationEvent(event);
+            } else {
+                refuse(scope);
             }
         }
 
         /** A callee cannot keep the event: a crash would lose it, and its entities would overwrite newer rows. */
-        private void refuseOrWarn(Scope scope, ApplicationEvent event) {
-            String hazard = name + " runs when the local transaction ends, though " + scope.xid()
-                    + " may still roll back: a service that joins never learns the outcome; use Treaty.send instead."
-                    + " If the listener only writes to the database or does no harm after a rollback, list its name in"
-                    + " treaty.early-listeners";
-            if (refusesEarly && shouldHandle(event)) {
-                var refusal = new IllegalStateException("the event is refused, because " + hazard);
-                scope.lose("an event for " + name + " was refused", refusal);
-                throw refusal;
-            } else if (!refusesEarly && !warned.getAndSet(true)) {
-                Coordinator.LOG.log(Level.WARNING, hazard);
-            }
+        private void refuse(Scope scope) {
+            var refusal = new IllegalStateException("the event is refused, because " + name + " runs when the local"
+                    + " transaction ends, though " + scope.xid() + " may still roll back: a service that joins never learns"
+                    + " the outcome; use Treaty.send instead. If the listener only writes to the database or does no harm"
+                    + " after a rollback, list its name in treaty.early-listeners");
+            scope.lose("an event for " + name + " was refused", refusal);
+            throw refusal;
         }
 
         private void defer(Scope scope, ApplicationEvent event) {

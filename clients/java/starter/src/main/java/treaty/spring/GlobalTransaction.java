@@ -14,9 +14,8 @@ import java.lang.annotation.Target;
  * after the global outcome, and outside. AFTER_COMMIT needs both the global commit and that of the publisher's local
  * transaction, if it has one; AFTER_ROLLBACK runs otherwise. By then the local transaction's persistence context may be
  * closed, so put values into the event, not lazy entities. BEFORE_COMMIT listeners stay with the local transaction. A
- * callee never learns the outcome, so with {@code treaty.compat=0.6} it refuses the event, unless
- * {@code treaty.early-listeners} names the listener. With 0.7, the afterCommit of a TransactionSynchronization of your
- * own follows the same rules.
+ * callee never learns the outcome, so it refuses the event, unless {@code treaty.early-listeners} names the listener.
+ * The afterCommit of a TransactionSynchronization of your own follows the same rules.
  */
 @Documented
 @Retention(RetentionPolicy.RUNTIME)

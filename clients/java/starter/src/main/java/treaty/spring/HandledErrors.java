@@ -10,7 +10,6 @@ import org.springframework.web.servlet.HandlerExceptionResolver;
 import org.springframework.web.servlet.ModelAndView;
 import org.springframework.web.servlet.resource.ResourceHttpRequestHandler;
 import treaty.Treaty;
-import treaty.internal.Behaviour;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.Scope;
@@ -20,11 +19,11 @@ import treaty.spring.internal.Safeguard;
 /** Notices that a request has thrown, and acts if an exception handler then reports a success to the caller. */
 final class HandledErrors implements HandlerExceptionResolver, Ordered {
     private final ObjectProvider<Treaty> treaty;
-    private final Safeguard safeguard;
+    private final boolean isOn;
 
     HandledErrors(ObjectProvider<Treaty> treaty, Environment environment) {
         this.treaty = treaty;
-        this.safeguard = new Safeguard(environment, Safeguard.ROLL_BACK_HANDLED);
+        this.isOn = Safeguard.ROLL_BACK_HANDLED.isOn(environment);
     }
 
     @Override
@@ -38,8 +37,8 @@ final class HandledErrors implements HandlerExceptionResolver, Ordered {
         ParticipantResponse.noteException(request);
         Exchange exchange = Exchange.of(request);
         if (exchange != null) {
-            if (safeguard.isOn()) { // the filter does not see an exception that a handler answers
-                Context.current().scope().note(error);
+            if (isOn) {
+                Context.current().scope().note(error); // the filter does not see an exception that a handler answers
             }
             exchange.handlerThrew(error, !(handler instanceof ResourceHttpRequestHandler));
             exchange.beforeSuccess(() -> hidden(exchange, handler, error));
@@ -50,13 +49,12 @@ final class HandledErrors implements HandlerExceptionResolver, Ordered {
     private void hidden(Exchange exchange, Object handler, Exception error) {
         Scope scope = Context.current().scope();
         boolean onlyReads = exchange.isAsked() && !scope.receipts().hasWorked();
-        if ((exchange.needsReceipt() || onlyReads) && !scope.hasConflict()
-                && scope.coordinator().compat().has(Behaviour.HANDS_OVER_DECLINES)) {
+        if ((exchange.needsReceipt() || onlyReads) && !scope.hasConflict()) {
             return; // the caller decides; an earlier rollback would fail its writes, and so hide the decline
         }
-        String what = handler + " threw " + error.getClass().getName() + ", but its response has a status below 400";
-        if (safeguard.covers(what + ", so its caller can commit")) {
-            Coordinator.LOG.log(Level.WARNING, what + ", so " + scope.xid() + " is rolled back");
+        if (isOn) {
+            Coordinator.LOG.log(Level.WARNING, handler + " threw " + error.getClass().getName() + ", but its response has"
+                    + " a status below 400, so " + scope.xid() + " is rolled back");
             treaty.getObject().setRollbackOnly();
             if (scope.hasConflict()) { // callers look for a conflict only in a failed response
                 scope.lose("an exception handler has hidden a lock conflict", error);

@@ -39,7 +39,7 @@ final class RequestFilter extends OncePerRequestFilter implements Ordered {
         Exchange exchange = isAsyncDispatch(request) ? Exchange.of(request) : null;
         boolean begins = request.getDispatcherType() == DispatcherType.REQUEST
                 && (Http.XID_HEADERS.stream().anyMatch(name -> request.getHeader(name) != null)
-                        || Receipts.isToken(request.getHeader(Http.CALL_HEADER)));
+                        || Receipts.isToken(Exchange.header(request, Http.CALL_HEADER)));
         HttpServletResponse response = ParticipantResponse.wrap(request, plain);
         if (begins) {
             exchange = new Exchange(request, response);
@@ -55,7 +55,6 @@ final class RequestFilter extends OncePerRequestFilter implements Ordered {
         } finally {
             previous.bind();
         }
-        ParticipantResponse.finish(request);
         if (exchange != null && !request.isAsyncStarted()) {
             exchange.finish();
         }

@@ -20,6 +20,7 @@ import org.springframework.util.ReflectionUtils;
 import org.springframework.web.client.RestClient;
 import org.springframework.web.client.RestTemplate;
 import treaty.Treaty;
+import treaty.internal.Http;
 import treaty.spring.internal.Proxies;
 
 /**
@@ -85,7 +86,8 @@ final class RestClientPostProcessor implements BeanPostProcessor {
                 Map<String, String> added;
                 try (ClientHttpResponse hop = response) {
                     added = first.getAttributes().get(OutgoingCalls.Call.class.getName()) instanceof OutgoingCalls.Call call
-                            ? call.redirected(hop.getStatusCode().value(), hop.getHeaders()::getFirst,
+                            ? call.redirected(hop.getStatusCode().value(),
+                                    name -> Http.valueOf(name, hop.getHeaders().get(name)),
                                     request.getMethod().name(), redirect) : Map.of();
                 }
                 HttpMethod method = redirect.toGet() ? HttpMethod.GET : request.getMethod();

@@ -27,11 +27,6 @@ final class SpringFramework implements Framework {
 
     /** Replaces the snapshots if Hibernate lacks a name that they need. Otherwise it is null. */
     private final Snapshot unsupported = HAS_HIBERNATE ? HibernateNames.probe(getClass().getClassLoader()) : null;
-    private final boolean refreshesEntities;
-
-    SpringFramework(boolean refreshesEntities) {
-        this.refreshesEntities = refreshesEntities;
-    }
 
     @Override
     public <T, E extends Throwable> T aroundBlock(Computation<T, E> block) throws E {
@@ -95,7 +90,7 @@ final class SpringFramework implements Framework {
             return Jpa.isBound() ? unsupported : Snapshot.EMPTY;
         }
         Snapshot snapshot = HAS_HIBERNATE ? HibernateSnapshot.take(arguments) : Snapshot.EMPTY;
-        return HAS_JPA && refreshesEntities ? OtherProviders.refusingChanges(snapshot) : snapshot;
+        return HAS_JPA ? OtherProviders.refusingChanges(snapshot) : snapshot;
     }
 
     private static final class Servlets {

@@ -35,7 +35,6 @@ import org.springframework.web.servlet.handler.MappedInterceptor;
 import treaty.Barrier;
 import treaty.Once;
 import treaty.Treaty;
-import treaty.internal.Behaviour;
 import treaty.internal.Tls;
 import treaty.spring.internal.AdvicePostProcessor;
 import treaty.spring.internal.AnnotationAdvice;
@@ -43,8 +42,8 @@ import treaty.spring.internal.BulkheadPostProcessor;
 import treaty.spring.internal.CircuitBreakerPostProcessor;
 import treaty.spring.internal.DefaultClient;
 import treaty.spring.internal.HealthRegistrar;
-import treaty.spring.internal.Levels;
 import treaty.spring.internal.ListenerAdvisor;
+import treaty.spring.internal.RemovedProperties;
 import treaty.spring.internal.ScheduledJobs;
 import treaty.spring.internal.Synchronizations;
 import treaty.spring.internal.ThreadSetup;
@@ -63,15 +62,18 @@ public class TreatyAutoConfiguration {
     @Bean
     @ConditionalOnMissingBean
     Treaty treaty(TreatyProperties properties, Environment environment, ListableBeanFactory beans) {
-        return Treaty.builder().servers(Levels.servers(environment))
+        List<String> urls = properties.coordinatorUrl();
+        if (urls == null || urls.isEmpty()) { // only the variable TREATY_SERVER can have set this name
+            urls = Binder.get(environment).bind("treaty.server", Bindable.listOf(String.class)).orElse(List.of());
+        }
+        return Treaty.builder().coordinatorUrl(String.join(",", urls))
                 .token(properties.token() == null || properties.token().isEmpty() ? null : properties.token())
                 .tokenFile(path(properties.tokenFile()))
                 .tls(Tls.context(path(properties.caFile()), path(properties.cert()), path(properties.key())))
-                .retryTime(properties.retryTime()).outside(properties.outside()).compat(properties.compat())
+                .retryTime(properties.retryTime()).outside(properties.outside())
                 .noReceipts(Binder.get(environment).bind("treaty.no-receipts", Bindable.listOf(String.class)).orElse(null))
                 .declines(declines(environment)).application(environment.getProperty("spring.application.name"))
-                .json(new JacksonMapper(beans))
-                .framework(new SpringFramework(Levels.of(environment).has(Behaviour.REFRESHES_LOADED_ENTITIES))).build();
+                .json(new JacksonMapper(beans)).framework(new SpringFramework()).build();
     }
 
     private static List<Class<? extends Exception>> declines(Environment environment) {
@@ -111,18 +113,23 @@ public class TreatyAutoConfiguration {
 
     @Bean
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
-    static Advisor treatyListenerAdvisor(Environment environment) {
-        return new ListenerAdvisor(environment);
+    static Advisor treatyListenerAdvisor() {
+        return new ListenerAdvisor();
     }
 
     @Bean
-    static ScheduledJobs treatyScheduledJobs(Environment environment) {
-        return new ScheduledJobs(environment);
+    static ScheduledJobs treatyScheduledJobs() {
+        return new ScheduledJobs();
     }
 
     @Bean
     static AdvicePostProcessor treatyAdviceOrder(ListableBeanFactory beans, Environment environment) {
         return new AdvicePostProcessor(beans, environment);
+    }
+
+    @Bean
+    static RemovedProperties treatyRemovedProperties(Environment environment) {
+        return new RemovedProperties(environment);
     }
 
     @Bean
@@ -165,11 +172,9 @@ public class TreatyAutoConfiguration {
     @ConditionalOnClass(name = {"org.hibernate.Session", "org.springframework.orm.jpa.EntityManagerHolder"})
     static class HibernateLoads {
         @Bean
-        static SmartInitializingSingleton treatyHibernateLoads(ObjectProvider<EntityManagerFactory> factories,
-                Environment environment) {
+        static SmartInitializingSingleton treatyHibernateLoads(ObjectProvider<EntityManagerFactory> factories) {
             return () -> {
-                if (Levels.of(environment).has(Behaviour.REFRESHES_LOADED_ENTITIES)
-                        && HibernateNames.missing(HibernateLoads.class.getClassLoader()).isEmpty()) {
+                if (HibernateNames.missing(HibernateLoads.class.getClassLoader()).isEmpty()) {
                     factories.forEach(RequestSessions::listenTo);
                 }
             };

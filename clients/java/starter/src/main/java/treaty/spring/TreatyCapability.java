@@ -12,6 +12,7 @@ import java.util.Map;
 import java.util.TreeMap;
 import treaty.TreatyException;
 import treaty.internal.Context;
+import treaty.internal.Http;
 
 /**
  * Does for Feign what {@link TreatyInterceptor} does for RestClient. Spring Cloud OpenFeign finds the bean; for a client
@@ -87,6 +88,6 @@ public final class TreatyCapability implements Capability {
     }
 
     private static String header(Response response, String name) {
-        return response.headers().getOrDefault(name, List.of()).stream().findFirst().orElse(null);
+        return Http.valueOf(name, response.headers().get(name));
     }
 }

@@ -11,6 +11,7 @@ import org.springframework.http.client.ClientHttpRequestInterceptor;
 import org.springframework.http.client.ClientHttpResponse;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
+import treaty.internal.Http;
 
 /**
  * Sends the xid to {@code treaty.origins}, and notices a callee's receipt or lock conflict. The starter adds it to each
@@ -36,7 +37,8 @@ public final class TreatyInterceptor implements ClientHttpRequestInterceptor {
         ClientHttpResponse response = null;
         try {
             response = execution.execute(request, body);
-            return call.responded(response.getStatusCode().value(), response.getHeaders()::getFirst)
+            HttpHeaders headers = response.getHeaders();
+            return call.responded(response.getStatusCode().value(), name -> Http.valueOf(name, headers.get(name)))
                     ? new Watched(response, call.watch(response.getBody())) : response;
         } catch (Throwable error) {
             call.finish(error);

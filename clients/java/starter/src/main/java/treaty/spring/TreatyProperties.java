@@ -4,14 +4,12 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import org.springframework.boot.context.properties.ConfigurationProperties;
-import org.springframework.boot.context.properties.bind.ConstructorBinding;
 import org.springframework.boot.context.properties.bind.DefaultValue;
 
 /**
  * The properties {@code treaty.*}. The packages' environment variables, such as {@code TREATY_TOKEN}, set them too.
- * New services give the coordinator's URL as {@code treaty.coordinator-url}, which selects level 0.9.
  *
- * @param server the coordinator's URL, or that of each node; it selects no level
+ * @param coordinatorUrl the coordinator's URL, or that of each node
  * @param token an API token
  * @param tokenFile a file with the token, which is read for each request
  * @param caFile the PEM file of the coordinator's CA
@@ -23,24 +21,11 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
  * @param outside whether threads without a context may write
  * @param barrierTable the barrier's table
  * @param versionColumnsConfigured confirms that {@code --version-columns} lists the column of each numeric Version field
- * @param compat the release whose behaviour applies, such as {@code 0.9}
  */
 @ConfigurationProperties("treaty")
-public record TreatyProperties(List<String> server, String token, String tokenFile, String caFile, String cert,
+public record TreatyProperties(List<String> coordinatorUrl, String token, String tokenFile, String caFile, String cert,
         String key, Duration retryTime, @DefaultValue List<String> origins, List<String> dataSources, boolean outside,
-        @DefaultValue("barrier") String barrierTable, boolean versionColumnsConfigured, String compat) {
-    /** Is the constructor that Spring binds. */
-    @ConstructorBinding
-    public TreatyProperties { }
-
-    /** Leaves {@code compat} at its default. */
-    public TreatyProperties(List<String> server, String token, String tokenFile, String caFile, String cert, String key,
-            Duration retryTime, List<String> origins, List<String> dataSources, boolean outside, String barrierTable,
-            boolean versionColumnsConfigured) {
-        this(server, token, tokenFile, caFile, cert, key, retryTime, origins, dataSources, outside, barrierTable,
-                versionColumnsConfigured, null);
-    }
-
+        @DefaultValue("barrier") String barrierTable, boolean versionColumnsConfigured) {
     /** Spring would take a Path property for a resource, and look for it on the class path. */
     static Path path(String text) {
         return text == null || text.isEmpty() ? null : Path.of(text);

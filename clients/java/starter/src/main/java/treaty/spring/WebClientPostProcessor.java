@@ -30,6 +30,7 @@ import reactor.core.publisher.Mono;
 import reactor.core.publisher.SignalType;
 import treaty.TreatyException;
 import treaty.internal.Context;
+import treaty.internal.Http;
 import treaty.internal.Scope;
 import treaty.spring.internal.Proxies;
 
@@ -94,7 +95,8 @@ final class WebClientPostProcessor implements BeanPostProcessor {
             return Mono.defer(() -> next.exchange(request)).flatMap(response -> {
                 responded.set(true);
                 try {
-                    return Mono.just(call.responded(response.statusCode().value(), response.headers().asHttpHeaders()::getFirst)
+                    return Mono.just(call.responded(response.statusCode().value(),
+                            name -> Http.valueOf(name, response.headers().header(name)))
                             ? response.mutate().body((Flux<DataBuffer> body) -> watch(call, body)).build() : response);
                 } catch (TreatyException refusal) {
                     call.finish(refusal);
@@ -158,7 +160,7 @@ final class WebClientPostProcessor implements BeanPostProcessor {
                 }
                 return response.getBody().doOnNext(DataBufferUtils::release).then(Mono.defer(() -> {
                     Map<String, String> added = call.redirected(response.getStatusCode().value(),
-                            response.getHeaders()::getFirst, method.name(), redirect);
+                            name -> Http.valueOf(name, response.getHeaders().get(name)), method.name(), redirect);
                     return follow(call, redirect.toGet() ? HttpMethod.GET : method, redirect.url(), next -> {
                         next.beforeCommit(() -> Mono.fromRunnable(() -> replaceHeaders(next, sent.get(), redirect, added)));
                         return redirect.toGet() ? next.setComplete() : writer.apply(next);

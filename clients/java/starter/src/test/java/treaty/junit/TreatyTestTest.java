@@ -12,11 +12,9 @@ import org.springframework.boot.test.autoconfigure.web.servlet.WebMvcTest;
 import org.springframework.test.annotation.DirtiesContext;
 import org.springframework.test.context.ContextConfiguration;
 import treaty.Treaty;
-import treaty.internal.Clients;
-import treaty.internal.Compat;
 import treaty.spring.GlobalTransaction;
 
-/** One annotation gives a class the test mode and the level. */
+/** One annotation gives a class the test mode, and a WebMvcTest Treaty's beans. */
 @TreatyTest
 @WebMvcTest
 @ContextConfiguration(classes = TreatyTestTest.Shop.class)
@@ -35,7 +33,7 @@ final class TreatyTestTest {
     }
 
     @Test
-    void springsBeansHaveTheLevel(Recorder recorder, @Autowired Shop shop) {
+    void springsAnnotationsApply(Recorder recorder, @Autowired Shop shop) {
         assertEquals(shop.buy(), recorder.blocks().get(0).xid());
         assertTrue(assertThrows(RuntimeException.class, shop::buyLater).getMessage().contains("Callable"));
     }
@@ -43,8 +41,8 @@ final class TreatyTestTest {
     @Nested
     final class Inner {
         @Test
-        void inheritsIt() {
-            assertEquals(Compat.V0_9, Clients.coordinator().compat());
+        void inheritsIt(Recorder recorder, @Autowired Shop shop) {
+            assertEquals(shop.buy(), recorder.blocks().get(0).xid());
         }
     }
 }

@@ -20,7 +20,7 @@ import treaty.spring.GlobalTransaction;
 import treaty.spring.JoinsTransaction;
 
 /** A controller's test, which has no database. */
-@WebMvcTest(properties = "treaty.compat=0.8")
+@WebMvcTest
 @ContextConfiguration(classes = WebSliceTest.Wallet.class)
 @DirtiesContext // later tests must not find its client
 final class WebSliceTest {

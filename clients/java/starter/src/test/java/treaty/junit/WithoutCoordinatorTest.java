@@ -46,7 +46,7 @@ import treaty.spring.TreatyAutoConfiguration;
 
 /** The test mode, as a Spring application's tests use it on H2. */
 @SpringBootTest(classes = WithoutCoordinatorTest.Shop.class, webEnvironment = SpringBootTest.WebEnvironment.NONE,
-        properties = {"treaty.compat=0.9", "treaty.origins=http://stock.invalid"})
+        properties = "treaty.origins=http://stock.invalid")
 @DirtiesContext // later tests must not find its client
 final class WithoutCoordinatorTest {
     @Configuration(proxyBeanMethods = false)

@@ -110,8 +110,7 @@ final class ReceiptCasesTest {
             note(lookUpTarget(c));
         } else {
             String server = "http://127.0.0.1:" + coordinator.getAddress().getPort();
-            try (Treaty treaty = Treaty.builder().servers(List.of(server)).token("tty_test").compat(c.text("compat"))
-                    .noReceipts(c.noReceipts()).build()) {
+            try (Treaty treaty = Treaty.builder().coordinatorUrl(server).token("tty_test").noReceipts(c.noReceipts()).build()) {
                 switch (c.kind()) {
                     case "joined", "public" -> serve(c);
                     default -> runBound(treaty, c);

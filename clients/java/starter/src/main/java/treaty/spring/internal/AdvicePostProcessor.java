@@ -1,6 +1,5 @@
 package treaty.spring.internal;
 
-import java.lang.reflect.Method;
 import java.util.Arrays;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
@@ -21,21 +20,19 @@ import treaty.Treaty;
 
 /**
  * Places Treaty's advice in each proxy where no order number can: Spring Retry's order is directly before that of
- * Transactional, which is the last. It also reports the methods that GlobalTransaction does not protect.
+ * Transactional, which is the last.
  */
 public final class AdvicePostProcessor implements SmartInstantiationAwareBeanPostProcessor, Ordered {
     private final BeanFactory beans;
-    private final Safeguard insideRetries;
-    private final Safeguard circuitBreakers;
-    private final Safeguard refuseDeferred;
-    private final Safeguard rollBackHandled;
+    private final boolean insideRetries;
+    private final boolean circuitBreakers;
+    private final boolean rollBackHandled;
 
     public AdvicePostProcessor(BeanFactory beans, Environment environment) {
         this.beans = beans;
-        this.insideRetries = new Safeguard(environment, Safeguard.INSIDE_RETRIES);
-        this.circuitBreakers = new Safeguard(environment, Safeguard.CIRCUIT_BREAKERS);
-        this.refuseDeferred = new Safeguard(environment, Safeguard.REFUSE_DEFERRED);
-        this.rollBackHandled = new Safeguard(environment, Safeguard.ROLL_BACK_HANDLED);
+        this.insideRetries = Safeguard.INSIDE_RETRIES.isOn(environment);
+        this.circuitBreakers = Safeguard.CIRCUIT_BREAKERS.isOn(environment);
+        this.rollBackHandled = Safeguard.ROLL_BACK_HANDLED.isOn(environment);
     }
 
     /** Directly after the auto-proxy creator, before another post-processor can wrap its proxy. */
@@ -59,7 +56,7 @@ public final class AdvicePostProcessor implements SmartInstantiationAwareBeanPos
                 advisor -> advisor instanceof DefaultPointcutAdvisor && advisor.getAdvice() instanceof RollbackOnlyAdvice);
         for (Advisor advisor : proxy.getAdvisors()) {
             if (advisor instanceof DefaultPointcutAdvisor && advisor.getAdvice() instanceof AnnotationAdvice advice) {
-                if (inspect(proxy.getTargetClass())) {
+                if (insideRetries && retriesGlobalMethod(proxy.getTargetClass())) {
                     moveInsideRetries(proxy, advisor, advice);
                 }
             } else if (!watched && advisor instanceof BeanFactoryTransactionAttributeSourceAdvisor local
@@ -69,7 +66,7 @@ public final class AdvicePostProcessor implements SmartInstantiationAwareBeanPos
                                 interceptor.getTransactionAttributeSource(), rollBackHandled)));
             }
         }
-        if (circuitBreakers.isOn()) {
+        if (circuitBreakers) {
             addConflictBypass(proxy);
         }
         return bean;
@@ -86,25 +83,13 @@ public final class AdvicePostProcessor implements SmartInstantiationAwareBeanPos
         proxy.addAdvisor(aspects[0], new ConflictBypass.Guarded(ConflictBypass::outside));
     }
 
-    /** Warns of the class's hazards, and returns whether its transactions are to begin inside its retries. */
-    private boolean inspect(Class<?> type) {
-        boolean moves = false;
-        for (Method method : ReflectionUtils.getUniqueDeclaredMethods(type, ReflectionUtils.USER_DECLARED_METHODS)) {
-            if (AnnotationAdvice.globalOf(method, type) == null) {
-                continue;
-            }
-            String name = AnnotationAdvice.nameOf(method);
-            String deferral = AnnotationAdvice.deferralOf(method, method.getReturnType());
-            if (deferral != null) {
-                refuseDeferred.covers(name + deferral + ", so @GlobalTransaction does not protect it");
-            }
-            if (Stream.of(method, type).flatMap(on -> MergedAnnotations.from(on, SearchStrategy.TYPE_HIERARCHY).stream())
-                    .anyMatch(annotation -> isResilience(annotation.getType()))) {
-                moves |= insideRetries.covers(name + " retries or falls back inside its global transaction, so the"
-                        + " writes of a failed attempt commit");
-            }
-        }
-        return moves;
+    /** Returns whether one of the class's GlobalTransaction methods retries or falls back. */
+    private static boolean retriesGlobalMethod(Class<?> type) {
+        return Stream.of(ReflectionUtils.getUniqueDeclaredMethods(type, ReflectionUtils.USER_DECLARED_METHODS))
+                .filter(method -> AnnotationAdvice.globalOf(method, type) != null)
+                .flatMap(method -> Stream.of(method, type))
+                .flatMap(on -> MergedAnnotations.from(on, SearchStrategy.TYPE_HIERARCHY).stream())
+                .anyMatch(annotation -> isResilience(annotation.getType()));
     }
 
     private void moveInsideRetries(Advised proxy, Advisor whole, AnnotationAdvice advice) {

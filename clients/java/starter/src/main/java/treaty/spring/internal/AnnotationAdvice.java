@@ -55,12 +55,12 @@ public final class AnnotationAdvice implements MethodInterceptor {
     private final Set<Method> warned = ConcurrentHashMap.newKeySet();
     private final ObjectProvider<Treaty> treaty;
     private final Environment environment;
-    private final Safeguard refuseDeferred;
+    private final boolean refuseDeferred;
 
     public AnnotationAdvice(ObjectProvider<Treaty> treaty, Environment environment) {
         this.treaty = treaty;
         this.environment = environment;
-        this.refuseDeferred = new Safeguard(environment, Safeguard.REFUSE_DEFERRED);
+        this.refuseDeferred = Safeguard.REFUSE_DEFERRED.isOn(environment);
     }
 
     public Advisor advisor() {
@@ -122,12 +122,12 @@ public final class AnnotationAdvice implements MethodInterceptor {
                 : AnnotatedElementUtils.findMergedAnnotation(type, GlobalTransaction.class);
     }
 
-    static String nameOf(Method method) {
+    private static String nameOf(Method method) {
         return method.getDeclaringClass().getSimpleName() + "." + method.getName();
     }
 
     /** Says why the method's work would run after it has returned, or returns null. */
-    static String deferralOf(Method method, Class<?> returned) {
+    private static String deferralOf(Method method, Class<?> returned) {
         String kind = KotlinDetector.isSuspendingFunction(method) ? " is a suspend function"
                 : Callable.class.isAssignableFrom(returned) ? " returns a Callable"
                 : returned.getName().equals("org.springframework.web.context.request.async.WebAsyncTask")
@@ -136,7 +136,7 @@ public final class AnnotationAdvice implements MethodInterceptor {
     }
 
     private void requireImmediate(Method method, Class<?> returned) {
-        String deferral = refuseDeferred.isOn() ? deferralOf(method, returned) : null;
+        String deferral = refuseDeferred ? deferralOf(method, returned) : null;
         if (deferral != null) {
             throw new IllegalStateException(nameOf(method) + deferral + "; move @GlobalTransaction to a blocking method"
                     + " of another bean, and call that from the work");

@@ -18,16 +18,15 @@ public final class BulkheadPostProcessor implements BeanPostProcessor {
     /** The thread's last task. A bulkhead reports a rejection on the submitting thread, but does not name the task. */
     private static final ThreadLocal<WeakReference<Scope.Work>> SUBMITTED = new ThreadLocal<>();
 
-    private final Safeguard safeguard;
+    private final boolean isOn;
 
     public BulkheadPostProcessor(Environment environment) {
-        safeguard = new Safeguard(environment, Safeguard.CIRCUIT_BREAKERS);
+        isOn = Safeguard.CIRCUIT_BREAKERS.isOn(environment);
     }
 
     @Override
     public Object postProcessAfterInitialization(Object bean, String name) {
-        if (bean instanceof ThreadPoolBulkheadRegistry registry && safeguard.covers("the thread-pool bulkheads of the"
-                + " bean " + name + " lose the xid, so a rollback misses their calls")) {
+        if (bean instanceof ThreadPoolBulkheadRegistry registry && isOn) {
             registry.getEventPublisher().onEntryAdded(event -> equip(event.getAddedEntry()))
                     .onEntryReplaced(event -> equip(event.getNewEntry()));
             registry.getAllBulkheads().forEach(BulkheadPostProcessor::equip);

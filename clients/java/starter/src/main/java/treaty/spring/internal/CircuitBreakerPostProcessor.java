@@ -17,16 +17,15 @@ import treaty.internal.Context;
  * the breaker, as Spring Cloud does to carry an observation, so the application keeps its own executors.
  */
 public final class CircuitBreakerPostProcessor implements BeanPostProcessor {
-    private final Safeguard safeguard;
+    private final boolean isOn;
 
     public CircuitBreakerPostProcessor(Environment environment) {
-        safeguard = new Safeguard(environment, Safeguard.CIRCUIT_BREAKERS);
+        isOn = Safeguard.CIRCUIT_BREAKERS.isOn(environment);
     }
 
     @Override
     public Object postProcessAfterInitialization(Object bean, String name) {
-        if (!(bean instanceof CircuitBreakerFactory) || !safeguard.covers("the circuit breakers of the bean " + name
-                + " lose the xid if they use a thread pool, so a rollback misses their calls")) {
+        if (!(bean instanceof CircuitBreakerFactory) || !isOn) {
             return bean;
         }
         return Proxies.around(bean, call -> {

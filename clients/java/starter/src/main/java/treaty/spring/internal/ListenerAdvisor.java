@@ -13,10 +13,8 @@ import org.springframework.aop.support.AopUtils;
 import org.springframework.aop.support.StaticMethodMatcherPointcutAdvisor;
 import org.springframework.core.annotation.MergedAnnotations;
 import org.springframework.core.annotation.MergedAnnotations.SearchStrategy;
-import org.springframework.core.env.Environment;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
-import treaty.internal.Behaviour;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.Scope;
@@ -27,12 +25,11 @@ public final class ListenerAdvisor extends StaticMethodMatcherPointcutAdvisor {
     /** The meta-annotation of KafkaListener, KafkaHandler, RabbitListener, JmsListener and the like. */
     private static final String MAPPING = "org.springframework.messaging.handler.annotation.MessageMapping";
 
-    public ListenerAdvisor(Environment environment) {
+    public ListenerAdvisor() {
         super((MethodInterceptor) ListenerAdvisor::startOutside);
-        boolean isOn = Levels.of(environment).has(Behaviour.STARTS_LISTENERS_OUTSIDE)
-                && ClassUtils.isPresent(MAPPING, null);
+        boolean hasMessaging = ClassUtils.isPresent(MAPPING, null);
         Map<Class<?>, Boolean> known = new ConcurrentHashMap<>();
-        setClassFilter(type -> isOn && known.computeIfAbsent(ClassUtils.getUserClass(type), ListenerAdvisor::canAdvise));
+        setClassFilter(type -> hasMessaging && known.computeIfAbsent(ClassUtils.getUserClass(type), ListenerAdvisor::canAdvise));
         setOrder(HIGHEST_PRECEDENCE + 2); // after ExposeInvocationInterceptor, and before any aspect that writes
     }
 

@@ -5,9 +5,6 @@ import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import jakarta.servlet.http.HttpServletResponseWrapper;
 import java.util.List;
-import treaty.internal.Behaviour;
-import treaty.internal.Clients;
-import treaty.internal.Escapes;
 
 /**
  * Keeps a call to a participant from succeeding in an exception handler or on an error page. It knows such a call by
@@ -46,21 +43,9 @@ public final class ParticipantResponse extends HttpServletResponseWrapper {
         }
     }
 
-    /** Warns below 0.7, once the dispatch has its status. */
-    public static void finish(HttpServletRequest request) {
-        if (request.getAttribute(ATTRIBUTE) instanceof ParticipantResponse response && response.failed
-                && response.getStatus() < SC_BAD_REQUEST) {
-            Escapes.covers(Clients.coordinator().compat(), Behaviour.FAILS_HANDLED_PARTICIPANT_CALLS, "a participant's"
-                    + " call fails after an exception; an exception handler has answered one with "
-                    + response.getStatus() + ", so its work is lost");
-        }
-    }
-
     @Override
     public void setStatus(int status) {
-        super.setStatus(failed && status < SC_BAD_REQUEST
-                && Clients.coordinator().compat().has(Behaviour.FAILS_HANDLED_PARTICIPANT_CALLS)
-                ? SC_INTERNAL_SERVER_ERROR : status);
+        super.setStatus(failed && status < SC_BAD_REQUEST ? SC_INTERNAL_SERVER_ERROR : status);
     }
 
     @Override

@@ -17,7 +17,7 @@ import treaty.Treaty;
 import treaty.internal.Context;
 
 /** Runs directly inside Transactional, and extends the method's setRollbackOnly() to the global transaction. */
-record RollbackOnlyAdvice(ObjectProvider<Treaty> treaty, TransactionAttributeSource attributes, Safeguard safeguard)
+record RollbackOnlyAdvice(ObjectProvider<Treaty> treaty, TransactionAttributeSource attributes, boolean rollBackHandled)
         implements MethodInterceptor {
     @Override
     public Object invoke(MethodInvocation invocation) throws Throwable {
@@ -32,8 +32,7 @@ record RollbackOnlyAdvice(ObjectProvider<Treaty> treaty, TransactionAttributeSou
         if (context.scope().isOwner(context) && AnnotationAdvice.globalOf(method, type) != null) {
             treaty.getObject().setRollbackOnly();
         } else if (local.getPropagationBehavior() == TransactionDefinition.PROPAGATION_REQUIRED && !local.isReadOnly()
-                && safeguard.covers(AnnotationAdvice.nameOf(method) + " has called setRollbackOnly(), but the rest of"
-                        + " its global transaction can commit")) {
+                && rollBackHandled) {
             // A copy of the context is not the block's own, so the block throws, and does not report a success.
             afterLocalRollback(() -> new Context(context.scope(), context.coordinator(), context.task())
                     .call(Computation.of(treaty.getObject()::setRollbackOnly)));

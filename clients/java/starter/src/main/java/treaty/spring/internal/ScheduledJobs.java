@@ -2,27 +2,19 @@ package treaty.spring.internal;
 
 import org.aopalliance.intercept.MethodInterceptor;
 import org.springframework.aop.framework.ProxyFactory;
-import org.springframework.core.env.Environment;
 import org.springframework.scheduling.SchedulingAwareRunnable;
 import org.springframework.scheduling.TaskScheduler;
 import org.springframework.scheduling.annotation.SchedulingConfigurer;
 import org.springframework.scheduling.config.ScheduledTaskRegistrar;
-import treaty.internal.Behaviour;
 
 /**
  * Starts Scheduled methods outside global transactions. It wraps the registrar's scheduler, because a proxy of the bean
  * would break a private method. As an auto-configured bean, it runs after the application's configurers.
  */
 public final class ScheduledJobs implements SchedulingConfigurer {
-    private final boolean isOn;
-
-    public ScheduledJobs(Environment environment) {
-        isOn = Levels.of(environment).has(Behaviour.STARTS_LISTENERS_OUTSIDE);
-    }
-
     @Override
     public void configureTasks(ScheduledTaskRegistrar registrar) {
-        if (isOn && registrar.getScheduler() != null) {
+        if (registrar.getScheduler() != null) {
             registrar.setTaskScheduler((TaskScheduler) Proxies.around(registrar.getScheduler(), call -> {
                 Object[] arguments = call.getArguments();
                 // The registrar wraps each job in this type, whose qualifier selects the scheduler.

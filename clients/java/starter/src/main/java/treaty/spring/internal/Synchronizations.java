@@ -13,9 +13,7 @@ import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.PatternMatchUtils;
-import treaty.internal.Behaviour;
 import treaty.internal.Context;
-import treaty.internal.Escapes;
 import treaty.internal.Scope;
 import treaty.internal.TestMode;
 
@@ -85,17 +83,13 @@ public final class Synchronizations implements BeanPostProcessor {
         if (PatternMatchUtils.simpleMatch(LIBRARIES, name) || PatternMatchUtils.simpleMatch(allowedEarly, name)) {
             return own;
         }
-        String hazard = "it would run when the local transaction commits, though " + scope.xid() + " may still roll back";
-        String text = name + (scope.isBlock() ? " waits for the global commit; otherwise " + hazard
-                : " is refused, because " + hazard + ": a service that joins never learns the outcome; use Treaty.send"
-                        + " instead. If it has no effect outside the database, or does no harm after a rollback, list"
-                        + " its name in treaty.early-listeners");
-        if (!Escapes.covers(scope.coordinator().compat(), Behaviour.DEFERS_SYNCHRONIZATIONS, text)) {
-            return own;
-        } else if (scope.isBlock()) {
+        if (scope.isBlock()) {
             return new Deferred(scope, own);
         }
-        var refusal = new IllegalStateException(text);
+        var refusal = new IllegalStateException(name + " is refused, because it would run when the local transaction"
+                + " commits, though " + scope.xid() + " may still roll back: a service that joins never learns the outcome;"
+                + " use Treaty.send instead. If it has no effect outside the database, or does no harm after a rollback,"
+                + " list its name in treaty.early-listeners");
         scope.lose(name + " was refused", refusal);
         throw refusal; // Spring rolls the local transaction back
     }

@@ -9,7 +9,6 @@ import org.springframework.cloud.client.loadbalancer.RequestData;
 import org.springframework.cloud.client.loadbalancer.RequestDataContext;
 import org.springframework.cloud.client.loadbalancer.Response;
 import treaty.RolledBackException;
-import treaty.internal.Behaviour;
 import treaty.internal.Context;
 import treaty.internal.Http;
 import treaty.internal.Origins;
@@ -39,8 +38,7 @@ public final class UnlistedNames implements LoadBalancerLifecycle<Object, Object
                 : Context.current().scope();
         String method = String.valueOf(call.getHttpMethod());
         String url = String.valueOf(call.getUrl());
-        if (scope.xid() == null || Http.SAFE_METHODS.contains(method) || isListed.test(url)
-                || !scope.coordinator().compat().has(Behaviour.REFUSES_UNLISTED_NAMES)) {
+        if (scope.xid() == null || Http.SAFE_METHODS.contains(method) || isListed.test(url)) {
             return;
         }
         String text = method + " " + Origins.withPath(url) + " is refused: the load balancer resolves that name, but the"

@@ -27,17 +27,14 @@ public final class WebTestSlice implements ContextCustomizerFactory {
         boolean isSlice = all.stream().anyMatch(each -> each.getType().getSimpleName().equals("WebMvcTest"));
         boolean isInMode = all.stream("org.junit.jupiter.api.extension.ExtendWith")
                 .anyMatch(each -> List.of(each.getStringArray("value")).contains("treaty.junit.WithoutCoordinator"));
-        boolean isAtNewLevel = all.isPresent("treaty.junit.TreatyTest");
-        return isSlice && isInMode || isAtNewLevel ? new Customizer(isSlice, isAtNewLevel) : null;
+        return isSlice && isInMode ? new Customizer() : null;
     }
 
-    /** Is part of the key under which Spring caches the context. Beans keep the level that they start with. */
-    private record Customizer(boolean isSlice, boolean isAtNewLevel) implements ContextCustomizer {
+    /** Is part of the key under which Spring caches the context, so all instances are equal. */
+    private record Customizer() implements ContextCustomizer {
         @Override
         public void customizeContext(ConfigurableApplicationContext context, MergedContextConfiguration merged) {
-            if (isSlice) {
-                new AnnotatedBeanDefinitionReader((BeanDefinitionRegistry) context.getBeanFactory()).register(Beans.class);
-            }
+            new AnnotatedBeanDefinitionReader((BeanDefinitionRegistry) context.getBeanFactory()).register(Beans.class);
         }
     }
 

@@ -39,7 +39,7 @@ public final class HibernateNames {
         }
         String why = " cannot retry under open-in-view, because this version of Hibernate lacks " + missing
                 + "; upgrade Treaty, or set spring.jpa.open-in-view=false";
-        Coordinator.LOG.log(Level.WARNING, "with treaty.compat=0.6 or later, a transaction" + why
+        Coordinator.LOG.log(Level.WARNING, "a transaction" + why
                 + ". Nor does it refresh or check the entities that its request has loaded");
         return new Framework.Snapshot() {
             @Override

@@ -36,6 +36,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 import treaty.internal.Coordinator.Request;
+import treaty.internal.Json;
 
 /** The calls to the coordinator, against servers that misbehave. The live cases have failover, mutual TLS and traces. */
 @Timeout(value = 120, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
@@ -44,13 +45,14 @@ final class ConnectionsTest {
     private static final String BODY = "{\"xid\": \"" + XID + "\", \"status\": \"Committed\", \"name\": \"größe\"}";
     private static final String OK = "HTTP/1.1 200 OK\r\nContent-Length: " + BODY.getBytes(UTF_8).length + "\r\n\r\n" + BODY;
     private static final List<String> SCHEMES = List.of("http", "https");
+    private static final int BODY_MAX = 1 << 20;
     private static SSLContext tls;
 
     private interface Reply {
         void to(Server server, Socket socket) throws Exception;
     }
 
-    /** Runs the reply after each complete request. */
+    /** Runs the reply after each complete request. Above BODY_MAX, it replies after the headers, and closes. */
     private static final class Server implements AutoCloseable {
         final List<Socket> sockets = new CopyOnWriteArrayList<>();
         final List<String> requests = new CopyOnWriteArrayList<>();
@@ -63,20 +65,27 @@ final class ConnectionsTest {
             start(() -> {
                 while (true) {
                     Socket plain = listener.accept();
+                    plain.setTcpNoDelay(true); // a reset would discard a delayed reply
                     Socket socket = scheme.equals("http") ? plain : tls.getSocketFactory().createSocket(plain, null, true);
                     sockets.add(socket);
-                    start(() -> serve(socket, reply));
+                    start(() -> serve(plain, socket, reply));
                 }
             });
         }
 
-        private Void serve(Socket socket, Reply reply) throws Exception {
+        private Void serve(Socket plain, Socket socket, Reply reply) throws Exception {
             try (socket) {
                 var input = new BufferedReader(new InputStreamReader(socket.getInputStream(), UTF_8));
                 int length = 0;
                 for (String first = input.readLine(); first != null; first = input.readLine()) {
                     for (String line = input.readLine(); !line.isEmpty(); line = input.readLine()) {
                         length = line.startsWith("Content-Length: ") ? Integer.parseInt(line.substring(16)) : length;
+                    }
+                    if (length > BODY_MAX) {
+                        requests.add(first);
+                        reply.to(this, socket);
+                        plain.close(); // without TLS's own shutdown, which could read on
+                        break;
                     }
                     length -= (int) input.skip(length);
                     requests.add(first);
@@ -155,6 +164,12 @@ final class ConnectionsTest {
         return client.coordinator().send(new Request("commit", "transactions/{xid}/commit", XID, List.of())).get("name");
     }
 
+    /** The body exceeds the sockets' buffers, so its write fails once the server has closed. */
+    private static Object commitLarge(Treaty client) {
+        return client.coordinator().send(new Request("commit", "transactions/{xid}/commit", XID,
+                new Json.Raw("\"" + "x".repeat(16 << 20) + "\"")));
+    }
+
     private static void together(List<Callable<Object>> tasks) throws Exception {
         var threads = Executors.newCachedThreadPool();
         try {
@@ -228,6 +243,45 @@ final class ConnectionsTest {
             }); Treaty client = client(server.url)) {
                 commit(client);
                 assertThrows(UnknownOutcomeException.class, () -> commit(client));
+            }
+        }
+    }
+
+    @Test
+    void aRefusalThatPrecedesTheBodyArrivesAfterOneAttempt() throws Exception {
+        String refusal = "{\"code\": \"too_large\", \"detail\": \"above http_body_max\"}";
+        for (String scheme : SCHEMES) {
+            try (var server = new Server(scheme, (s, socket) -> write(socket, s.requests.size() > 1 ? OK
+                    : "HTTP/1.1 413 Content Too Large\r\nContent-Length: " + refusal.length() + "\r\n\r\n" + refusal));
+                    Treaty client = patient(server.url)) {
+                var error = assertThrows(RejectedException.class, () -> commitLarge(client));
+                assertEquals("commit of " + XID + ": rejected: HTTP 413 too_large: above http_body_max", error.getMessage());
+                assertEquals("größe", commit(client));
+                assertEquals(2, server.requests.size());
+            }
+        }
+    }
+
+    @Test
+    void aRedirectThatPrecedesTheBodyIsFollowed() throws Exception {
+        for (String scheme : SCHEMES) {
+            try (var leader = new Server(scheme, (s, socket) -> write(socket, OK));
+                    var standby = new Server(scheme, (s, socket) -> write(socket,
+                            "HTTP/1.1 307 Temporary Redirect\r\nLocation: " + leader.url + "\r\nContent-Length: 0\r\n\r\n"));
+                    Treaty client = patient(standby.url)) {
+                commitLarge(client);
+                assertEquals(List.of(1, 1), List.of(standby.requests.size(), leader.requests.size()));
+            }
+        }
+    }
+
+    @Test
+    void aFailedWriteWithoutAWholeResponseIsAnUnknownOutcome() throws Exception {
+        for (String scheme : SCHEMES) {
+            for (String sent : List.of("", "HTTP/1.1 413 Content Too Large\r\nContent-Length: 9\r\n\r\n{")) {
+                try (var server = new Server(scheme, (s, socket) -> write(socket, sent)); Treaty client = client(server.url)) {
+                    assertThrows(UnknownOutcomeException.class, () -> commitLarge(client));
+                }
             }
         }
     }

@@ -79,6 +79,7 @@ final class Connections {
     private static final class Connection {
         final String origin;
         final SocketChannel channel = SocketChannel.open();
+        final EarlyResponseSocket socket = new EarlyResponseSocket(channel.socket());
         final DefaultBHttpClientConnection http = new DefaultBHttpClientConnection(LIMITS);
         volatile long idleSinceNs;
 
@@ -168,7 +169,7 @@ final class Connections {
                 throw new IOException("the response exceeds 64 MiB");
             }
             EntityUtils.consume(entity);
-            staysOpen = EXECUTOR.keepAlive(request, head, connection.http, context);
+            staysOpen = !connection.socket.hasWriteFailed() && EXECUTOR.keepAlive(request, head, connection.http, context);
             return new Response(head.getCode(), head, new String(body, StandardCharsets.UTF_8));
         } catch (HttpException e) {
             throw new IOException("the response is not valid HTTP: " + e.getMessage(), e);
@@ -218,10 +219,9 @@ final class Connections {
         try {
             connection = new Connection(origin);
             timer = connection.closeAfter(CONNECT_TIMEOUT.toNanos());
-            Socket socket = connection.channel.socket();
-            socket.setTcpNoDelay(true);
-            socket.connect(address);
-            connection.http.bind(secure ? handshake(socket, url.getHost()) : socket);
+            connection.channel.socket().setTcpNoDelay(true);
+            connection.channel.socket().connect(address);
+            connection.http.bind(secure ? handshake(connection.socket, url.getHost()) : connection.socket);
             connected = timer.complete(null);
             if (!connected) {
                 throw new SocketTimeoutException();

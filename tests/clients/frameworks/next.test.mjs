@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import pg from 'pg';
-import { Barrier, Treaty, withXid, xidFetch, xidHeaders } from 'treaty';
+import { Barrier, withXid, xidFetch, xidHeaders } from 'treaty';
 import { admin, finished, newItem, stored, treaty } from './support.mjs';
 
 const origin = `http://127.0.0.1:${process.env.PORT}`;

@@ -20,7 +20,7 @@ import { Kysely, PostgresDialect } from 'kysely';
 import mysql from 'mysql2/promise';
 import pg from 'pg';
 import postgres from 'postgres';
-import { afterRollback, currentXid, hookPg, hookPostgres, isConflict, outside, Treaty, withXid, xidFetch, xidMiddleware } from 'treaty';
+import { afterRollback, currentXid, hookPg, hookPostgres, isConflict, outside, withXid, xidFetch, xidMiddleware } from 'treaty';
 import { Barrier, ConflictError, participant, RefusedError, RolledBackError } from 'treaty';
 import { DataSource, EntitySchema } from 'typeorm';
 import { newItem, stored, treaty } from './support.mjs';

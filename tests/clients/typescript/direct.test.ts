@@ -379,7 +379,11 @@ await test('a repeated statement returns only the rows of its last attempt, and 
 		const holder = await treaty.begin('holder');
 		await withXid(holder, () => client.query(add));
 		const rollback = awaitSession("wait_event = 'PgSleep'").then(() => treaty.rollback(holder, { waitMs: 60_000 }));
-		await block(work).finally(() => rollback);
+		try {
+			await block(work);
+		} finally {
+			await rollback;
+		}
 	};
 	await behindRollback(async () => {
 		const results = (await client.query(add)) as unknown as pg.QueryResult[];

@@ -4,15 +4,16 @@ import { once as event } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
 import express from 'express';
-import { Treaty, xidFetch, xidHeaders, xidMiddleware } from 'treaty';
+import { outside, publicMiddleware, Treaty, xidFetch, xidHeaders, xidMiddleware } from 'treaty';
 
 const warnings: string[] = [];
 process.on('warning', ({ message }) => message.includes('batched GraphQL') && warnings.push(message));
 
 let served = 0;
 const server = express()
+	.use(publicMiddleware())
 	.use('/joins', express.json(), xidMiddleware())
-	.use((_request, response) => response.json(++served))
+	.post(['/', '/joins'], (_request, response) => response.json(++served))
 	.listen(0, '127.0.0.1');
 await event(server, 'listening');
 const origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
@@ -34,7 +35,7 @@ const batches = [
 ];
 
 await test('single operations, other arrays and batches that carry no xid pass', async () => {
-	await assertServed(call(`${origin}/joins`, post([pay])));
+	await assertServed(outside(() => call(`${origin}/joins`, post([pay]))));
 	await treaty.transaction('pay', async () => {
 		for (const body of [
 			pay,

@@ -674,8 +674,7 @@ enum play_result play_case(struct play *p, const struct random_case *c,
 
 	buf_clear(why);
 	if (!p->open)
-		sides_open(&p->sides, c->dialect, p->proxied, false,
-			   p->captured);
+		sides_open(&p->sides, c->dialect, p->proxied, p->captured);
 	p->open = true;
 	failed = make_tables(p, c);
 	if (failed) {

@@ -52,12 +52,11 @@ void proxy_side_open_coordinator(struct proxy_side *s)
 }
 
 void proxy_side_open(struct proxy_side *s, enum dialect dialect,
-		     const char *dsn, bool strict)
+		     const char *dsn)
 {
 	/* Nobody gives up a lock while another one waits. */
 	const char *const flags[] = { "--lock-wait=1ms", "--retries=1",
-				      "--retry-for=1ms",
-				      strict ? "--strict" : NULL, NULL };
+				      "--retry-for=1ms", NULL };
 
 	proxy_side_open_coordinator(s);
 	s->dialect = dialect;

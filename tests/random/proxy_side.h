@@ -27,7 +27,7 @@ struct proxy_side {
 
 /* These end the program if they fail. `dsn` is borrowed. */
 void proxy_side_open(struct proxy_side *s, enum dialect dialect,
-		     const char *dsn, bool strict);
+		     const char *dsn);
 /* Only .treatyd and .treaty, for connections that libtreaty wraps. */
 void proxy_side_open_coordinator(struct proxy_side *s);
 void proxy_side_close(struct proxy_side *s);

@@ -170,7 +170,7 @@ static void open_worlds(struct sides *s)
 	if (s->proxied) {
 		struct db *db = sql_open(s->dsn);
 
-		proxy_side_open(&s->proxy, s->dialect, s->dsn, s->strict);
+		proxy_side_open(&s->proxy, s->dialect, s->dsn);
 		sql_do(db, "DELETE FROM undo_log");
 		if (s->dialect == DIALECT_MYSQL)
 			sql_do(db, "DELETE FROM elsewhere.undo_log");
@@ -212,12 +212,11 @@ static void close_worlds(struct sides *s)
 }
 
 void sides_open(struct sides *s, enum dialect dialect, bool proxied,
-		bool strict, enum captured captured)
+		enum captured captured)
 {
 	memset(s, 0, sizeof *s);
 	s->dialect = dialect;
 	s->proxied = proxied;
-	s->strict = strict;
 	s->captured = captured;
 	if (dialect == DIALECT_SQLITE)
 		prepare_files(s);

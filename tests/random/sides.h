@@ -22,7 +22,7 @@ struct sides {
 	char dsn[300], twin_dsn[300];
 	const char *schema, *twin_schema;
 	struct at_world worlds[CASE_HANDS]; /* Treaty's; one desk */
-	bool proxied, strict;
+	bool proxied;
 	enum captured captured; /* never the twin */
 	/* In place of .worlds. Without the proxy, capture still needs its real treatyd: the
 	 * desk keeps no application data, which tells phase two that a branch is captured. */
@@ -33,7 +33,7 @@ struct sides {
 
 /* Connect to the started servers; ends the program if that fails. */
 void sides_open(struct sides *s, enum dialect dialect, bool proxied,
-		bool strict, enum captured captured);
+		enum captured captured);
 void sides_close(struct sides *s);
 /* Replaces Treaty's connections, which then know nothing of the tables. */
 void sides_reconnect(struct sides *s);

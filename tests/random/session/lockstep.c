@@ -350,7 +350,8 @@ static bool is_comparable(const struct lockstep *l,
 		return false;
 	if (step->action == SCRIPT_RIVAL)
 		return !l->commits && !l->rival && !l->local.open &&
-		       (!l->outside || l->sides->strict || l->sides->captured);
+		       (!l->outside || l->script->kind == SCRIPT_STRICT ||
+			l->sides->captured);
 	if (step->action == SCRIPT_BEGIN_LOCAL)
 		return !l->local.open;
 	if (step->action == SCRIPT_END_LOCAL || strstr(sql, "SAVEPOINT"))
@@ -622,8 +623,7 @@ enum play_result lockstep_play(struct play *p, enum dialect dialect,
 	if (++p->scripts % CASES_PER_FIXTURE == 0)
 		play_fini(p);
 	if (!p->open) {
-		sides_open(l.sides, dialect, p->proxied,
-			   s->kind == SCRIPT_STRICT, p->captured);
+		sides_open(l.sides, dialect, p->proxied, p->captured);
 		fixture_create(&l.sides->eye);
 		fixture_create(&l.sides->twin_eye);
 		if (dialect == DIALECT_POSTGRES)

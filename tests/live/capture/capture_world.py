@@ -151,7 +151,7 @@ class Database:
     def __init__(self, world, name, admin):
         self.w, self.name = world, name
         self.dsn, self.admin_dsn = world.dsn_of("app", name), world.dsn_of(admin, name)
-        self.service_dsn = world.dsn_of("service", name)
+        self.service_dsn = self.dsn  # until an install has made a service role
         self.root = Session(world.dsn_of("treaty", name))
         self.proxy = None
 
@@ -159,6 +159,7 @@ class Database:
         argv = ["at", "install", self.admin_dsn, "--grant", "app", *options]
         if "--no-wait-reads" not in options:
             argv += ["--service-role", "service"]
+            self.service_dsn = self.w.dsn_of("service", self.name)
         if not any("-native" in option for option in options):
             argv += NATIVE_OPTIONS
         # A managed service lets its admin create event triggers, which PostgreSQL itself does not.
@@ -172,7 +173,7 @@ class Database:
         self.root.sql(f"ALTER ROLE app IN DATABASE {self.name} SET treaty.reads = {value}")
 
     def serve(self, *options):
-        self.proxy = self.w.proxy("--strict", *options, databases=[self.dsn])
+        self.proxy = self.w.proxy(*options, databases=[self.dsn])
         self.proxied = with_port(self.dsn, self.proxy.ports["postgresql"])
 
     def direct(self, dsn=None):

@@ -81,8 +81,7 @@ class Way:
         self.patient, self.hasty = self.proxy(), self.proxy("--lock-wait=30ms")
 
     def proxy(self, *options):
-        keys = ["--wait-keys"] * self.is_mysql
-        proxy = self.w.proxy("--strict", *keys, *options, databases=[self.dsn])
+        proxy = self.w.proxy(*options, databases=[self.dsn])
         return with_port(self.dsn, *proxy.ports.values())
 
     @contextmanager

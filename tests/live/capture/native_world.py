@@ -30,7 +30,8 @@ def join(
 ) -> str:
     """Begins a local transaction as a package does. Returns its xid, which by default is a new one."""
     xid = xid or next(xids)
-    session.sql(f"BEGIN ISOLATION LEVEL {level}; SET LOCAL treaty.probes = on; SET LOCAL treaty.keeps = on; {setup}")
+    promises = "SET LOCAL treaty.inherits = on; SET LOCAL treaty.probes = on; SET LOCAL treaty.keeps = on"
+    session.sql(f"BEGIN ISOLATION LEVEL {level}; {promises}; {setup}")
     session.sql(f"SELECT treaty_at.join('{xid}', seal => true)")
     hooked = session.sql("SELECT current_setting('treaty.hooked', true)")
     check_equal("whether the hook is active", hooked == xid, is_hooked)

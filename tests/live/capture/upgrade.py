@@ -144,7 +144,7 @@ def test_a_busy_database_is_upgraded(w):
 
 
 def test_a_busy_database_gets_reads_that_wait(w):
-    """A proxy notices that within a second, and its joins are refused until then."""
+    """The proxy can learn that from a refused join."""
     upgrade_under_load(w, had_wait_reads=False)
 
 

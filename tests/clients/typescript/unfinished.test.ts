@@ -303,9 +303,9 @@ for (const db of DATABASES) {
 		assert.equal(await stored(db, p), expected);
 	});
 
-	await test(`a strict proxy refuses code that was never bound: ${db}`, async (t) => {
+	await test(`a write of code that was never bound is refused: ${db}`, async (t) => {
 		const p = randomUUID();
-		await assert.rejects(insert(pools[db], `${p}lost`), db === 'mysql' ? { sqlState: '25000' } : { code: '25000' });
+		await assert.rejects(insert(pools[db], `${p}lost`), /nor deliberately outside/);
 		await outside(() => insert(pools[db], `${p}job`));
 		process.env.TREATY_OUTSIDE = 'yes';
 		t.after(() => delete process.env.TREATY_OUTSIDE);

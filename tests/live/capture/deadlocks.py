@@ -213,10 +213,10 @@ def test_a_holders_age_ends_no_wait_of_a_client_that_relies_on_the_detector(w):
     commit_directly(w, holder := holding(holding(direct(captured, young), 10), 11), young)
     sessions = direct(captured, old, "full"), direct(captured, old, "basic")
     patient, hasty = later(sessions[0], 10), later(sessions[1], 11)
-    fails("below 0.9, it", hasty, "40001", "began later")
+    fails("a client that does not rely on it", hasty, "40001", "began later")
     time.sleep(0.5)
     w.finish(young, "commit")
-    succeeds("with 0.9, it", patient)
+    succeeds("one that does", patient)
     close(w, (old,), holder, *sessions)
 
 

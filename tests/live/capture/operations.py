@@ -729,7 +729,7 @@ def test_no_xid_leaks_through_pgbouncer_in_transaction_mode(w):
             joined.sql(text)
         joined.fails("INSERT INTO account VALUES (1, '', 0)", "23505")
         check_pool_is_clean()
-        Session(db.proxied).sql(debit(9))
+        db.joined("").sql(debit(9))
         for text in (*(statements if decision == "commit" else ()), *[debit(9)] * (pool_size + 1)):
             twin.root.sql(text)
         check_guarded(db, xid, [debit(1 if decision == "commit" else 4)])

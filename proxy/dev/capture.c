@@ -214,9 +214,14 @@ int dev_capture_install(const struct proxy *p, const struct dev_coordinator *c,
 {
 	int rc = OK;
 
-	for (size_t i = 0; i < p->n_databases && rc == OK; i++)
-		if (p->databases[i].upstream->dialect == DIALECT_POSTGRES)
-			rc = install_in(c, &p->databases[i].url, only_new, why);
+	for (size_t i = 0; i < p->n_databases && rc == OK; i++) {
+		if (p->databases[i].upstream->dialect != DIALECT_POSTGRES)
+			continue;
+		rc = install_in(c, &p->databases[i].url, only_new, why);
+		/* The command's first statement must not meet the state from before the install. */
+		if (p->databases[i].resource)
+			(void)capture_state_of(p->databases[i].resource, true);
+	}
 	return rc;
 }
 

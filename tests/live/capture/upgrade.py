@@ -43,6 +43,11 @@ def warnings(w, db):
     ]
 
 
+def check_is_too_old(w, db):
+    said = w.tc.treaty("at", "check", db.dsn)
+    check("at check fails with the remedy", said.returncode == 9 and "clients refuse the database" in said.stdout, said)
+
+
 def test_a_dump_of_each_release_keeps_its_undecided_rows(w):
     upgrade_dump(w, "capture_0_5_0.sql.xz", version=1)
     upgrade_dump(w, "capture_0_6_0.sql.xz", version=2)
@@ -56,7 +61,7 @@ def upgrade_dump(w, fixture, version):
         stdout=subprocess.DEVNULL,
         input=lzma.decompress(Path(w.source, "tests/fakes", fixture).read_bytes()),
     )
-    check("at check says that it is behind", "older than this program" in warnings(w, db)[0])
+    check_is_too_old(w, db)
     drain = w.tc.treaty("at", "drain", db.dsn, "--timeout", "1ms", "--", "true")
     check("a drain", ("too old" if version == 1 else "old:7090:1") in drain.stderr, drain)
     check("the install says what it did", f"upgraded from version {version}" in db.install("--wait", "1s"))
@@ -96,7 +101,7 @@ def test_the_vacuum_metrics_need_no_upgrade(w):
     agent = Agent(w, db)
     until("a size", lambda: agent.metric("treaty_proxy_table_bytes", table="treaty_at.change"))
     check("an age", "oldest_snapshot_age_transactions{" in agent.get("/metrics")[1])
-    check("at check", "older than this program" in warnings(w, db)[0])
+    check_is_too_old(w, db)
     agent.stop()
 
 

@@ -26,7 +26,7 @@ sys.dont_write_bytecode = True
 import measure  # noqa: E402
 from measure import ROOT, Server, free_port, table  # noqa: E402
 from fixture import fetch  # noqa: E402
-from level import native_options  # noqa: E402
+from variant import native_options  # noqa: E402
 from transfer import ACCOUNTS, LIMIT_S, Databases, cpu_us  # noqa: E402
 
 WORKERS = 16
@@ -57,7 +57,7 @@ class Bench:
         self.coordinator = f"tcp://127.0.0.1:{self.treatyd.agents}"
         self.env = {
             **os.environ,
-            "TREATY_SERVER": f"http://127.0.0.1:{self.treatyd.http}",
+            "TREATY_COORDINATOR_URL": f"http://127.0.0.1:{self.treatyd.http}",
             "TREATY_TOKEN_FILE": str(self.treatyd.data / "token"),
             "PYTHONPATH": str(ROOT / "clients/python/src"),
         }
@@ -71,7 +71,7 @@ class Bench:
             if name.startswith(("capture", "waiting")):
                 reads = "--wait-reads" if name.startswith("waiting") else "--no-wait-reads"
                 options = reads, *native_options(measure.treaty), self.dsn(name)
-                Databases.output("env", "TREATY_COMPAT=0.9", measure.treaty, "at", "install", *options)
+                Databases.output(measure.treaty, "at", "install", *options)
         self.sql("baseline_payer", "CREATE TABLE decision (client int, number bigint, PRIMARY KEY (client, number))")
 
     @staticmethod
@@ -215,7 +215,9 @@ class Bench:
 
     def post(self, route, body):
         token = (self.treatyd.data / "token").read_text().strip()
-        return fetch(f"{self.env['TREATY_SERVER']}/api/v1/{route}", body, {"Authorization": "Bearer " + token})[1]
+        return fetch(
+            f"{self.env['TREATY_COORDINATOR_URL']}/api/v1/{route}", body, {"Authorization": "Bearer " + token}
+        )[1]
 
     def compare(self, measure_one, engines=ENGINES, rounds=None):
         runs = [

@@ -22,7 +22,6 @@ sys.dont_write_bytecode = True
 SOURCE = Path(__file__).resolve().parents[2]
 sys.path.append(str(SOURCE / "tests/live/script"))
 from fixture import check_equal, output, until  # noqa: E402
-from level import environ_at  # noqa: E402
 from measure import machine, table  # noqa: E402
 from proxy_world import ProxyWorld  # noqa: E402
 
@@ -71,11 +70,11 @@ class Shop:
         if variant.build:
             w.proxy_program = str(variant.build / "bin/treaty-proxy")
             flags = shlex.split(variant.flags)
-            proxies = [w.proxy("--strict", *flags, databases=[url._replace(path=n).geturl()]) for n in DATABASES]
+            proxies = [w.proxy(*flags, databases=[url._replace(path=n).geturl()]) for n in DATABASES]
         ports = [proxy.ports["mysql"] for proxy in proxies] or [url.port] * 2
         dsns = [f"{url.username}:{url.password}@tcp(127.0.0.1:{p})/{n}" for p, n in zip(ports, DATABASES, strict=True)]
-        env = environ_at() | {
-            "TREATY_SERVER": f"http://127.0.0.1:{w.tc.http}",
+        env = os.environ | {
+            "TREATY_COORDINATOR_URL": f"http://127.0.0.1:{w.tc.http}",
             "TREATY_TOKEN_FILE": w.tc.data + "/token",
         }
         argv = [self.client, "global" if proxies else "plain", *dsns]

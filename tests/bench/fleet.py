@@ -77,7 +77,7 @@ def restart(treatyd: Path, folder: str) -> None:
         tc = Treatyd(treatyd, tempfile.mkdtemp(dir=folder))
         env = ENV | ({"TREATY_CA_FILE": serve_tls(tc)} if title == "with TLS" else {})
         token = tc.start().ready().api("tokens", {"label": "fleet", "scopes": ["service"]})["token"]
-        env |= {"TREATY_SERVER": tc.url, "TREATY_TOKEN": token}
+        env |= {"TREATY_COORDINATOR_URL": tc.url, "TREATY_TOKEN": token}
         with subprocess.Popen(
             [program, f"-clients={FLEET}"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=env
         ) as clients:

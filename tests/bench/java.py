@@ -31,7 +31,7 @@ from transfer import cpu_us  # noqa: E402
 
 sys.path += [str(ROOT / "tests/live/script"), str(ROOT / "tests/clients")]
 from fixture import Process, Treatyd, check, check_equal, free_port, output, until  # noqa: E402
-from level import native_library  # noqa: E402
+from variant import native_library  # noqa: E402
 from world import Shell  # noqa: E402
 
 HERE = ROOT / "tests/bench"

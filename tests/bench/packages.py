@@ -5,7 +5,7 @@ usage: packages.py BUILD [--rounds N] [--seconds S] [--clients N] [--old COMMIT]
 
 With words, only the rows whose titles contain all of them run, such as "Go TCC" or "checkout".
 A word may have alternatives: "plain|wait".
---old adds each row with the package of that commit, which gets TREATY_COMPAT=0.6.
+--old adds each row with the package of that commit.
 --far puts the databases 0.5 ms away from the application and the proxies.
 
 A transfer is one UPDATE in each database, and its clients share no row. A checkout has the 15
@@ -37,7 +37,7 @@ from transfer import DISTANCE_US, Databases, cpu_us  # noqa: E402
 
 sys.path += [str(ROOT / "tests"), str(ROOT / "tests/clients")]
 from fixture import Process, Treatyd, check, check_equal, fetch, free_port, output, until  # noqa: E402
-from level import native_library  # noqa: E402
+from variant import native_library  # noqa: E402
 from python_env import python_env  # noqa: E402
 from world import Relay, Shell  # noqa: E402
 
@@ -45,29 +45,28 @@ PROGRAMS = ROOT / "tests/bench/packages"
 ACCOUNTS = 10_000
 # Transactions for each client. A session plans a query five times before it keeps a plan.
 WARM_UP = 15
-LEVEL = "0.9"
-# A title, the programs' WAY, the databases, and the levels.
+# A title, the programs' WAY, and the databases.
 POSTGRESQL_PATHS = [
-    ("plain SQL, PostgreSQL", "plain", "postgresql", [LEVEL]),
-    ("AT under capture", "at", "capture", [LEVEL]),
-    ("AT under capture, with reads that wait", "at", "waiting", [LEVEL]),
-    ("AT under capture, with reads that wait and the extension", "at", "native", [LEVEL]),
-    ("AT under capture, with reads that wait and compiled_probes = off", "at", "uncompiled", [LEVEL]),
+    ("plain SQL, PostgreSQL", "plain", "postgresql"),
+    ("AT under capture, with --no-wait-reads", "at", "capture"),
+    ("AT under capture, with reads that wait", "at", "waiting"),
+    ("AT under capture, with reads that wait and the extension", "at", "native"),
+    ("AT under capture, with reads that wait and compiled_probes = off", "at", "uncompiled"),
 ]
 PATHS = {
     "transfer": [
         *POSTGRESQL_PATHS,
-        ("two callees under capture", "callees", "capture", ["0.6", LEVEL]),
-        ("two callees under capture, with reads that wait", "callees", "waiting", [LEVEL]),
-        ("plain SQL, MariaDB", "plain", "mariadb", [LEVEL]),
-        ("AT through the proxy", "at", "proxy", [LEVEL]),
-        ("AT through the proxy, with --wait-keys", "at", "keys", [LEVEL]),
-        ("two callees through the proxy", "callees", "proxy", ["0.6", LEVEL]),
-        ("two callees through the proxy, with --wait-keys", "callees", "keys", [LEVEL]),
-        ("plain SQL, MariaDB to PostgreSQL", "plain", "mixed", [LEVEL]),
-        ("TCC", "tcc", "mixed", [LEVEL]),
-        ("saga", "saga", "mixed", [LEVEL]),
-        ("message", "message", "mixed", [LEVEL]),
+        ("two callees under capture, with --no-wait-reads", "callees", "capture"),
+        ("two callees under capture, with reads that wait", "callees", "waiting"),
+        ("plain SQL, MariaDB", "plain", "mariadb"),
+        ("AT through the proxy, with --wait-keys=no", "at", "proxy"),
+        ("AT through the proxy", "at", "keys"),
+        ("two callees through the proxy, with --wait-keys=no", "callees", "proxy"),
+        ("two callees through the proxy", "callees", "keys"),
+        ("plain SQL, MariaDB to PostgreSQL", "plain", "mixed"),
+        ("TCC", "tcc", "mixed"),
+        ("saga", "saga", "mixed"),
+        ("message", "message", "mixed"),
     ],
     "checkout": POSTGRESQL_PATHS,
 }
@@ -79,7 +78,6 @@ class Row(NamedTuple):
     title: str
     way: str
     databases: str
-    compat: str
     commit: str  # "" for the work tree
 
 
@@ -123,21 +121,19 @@ class Bench:
                 serves = "--database", url if has_proxy else near, "--coordinator", self.tc.address
                 log = f"{self.folder}/{name}.log"
                 if pair in ("capture", "waiting", "native", "uncompiled"):
-                    env = {"TREATY_COMPAT": LEVEL, "PATH": f"{build}/bin:{os.environ['PATH']}"}
+                    env = {"PATH": f"{build}/bin:{os.environ['PATH']}"}
                     reads = "--no-wait-reads" if pair == "capture" else "--wait-reads"
                     treaty = build / "bin/treaty"
                     native = ["--native-library", native_library(treaty)] if pair == "native" else []
                     output(treaty, "at", "install", reads, *native, near, env=env)
-                    if pair != "capture":
-                        sql(f"ALTER DATABASE {name} SET treaty.reads = 'wait'")
                     if pair == "uncompiled":
                         sql(f"ALTER DATABASE {name} SET treaty.compiled_probes = off")
                     daemons.append(Process([build / "bin/treaty", "agent", *serves], log, env).start())
                     daemons[-1].says("agent ready")
                 elif has_proxy:
                     url = url.replace(f":{port}/", f":{(port := free_port())}/")
-                    listens = ["--strict", "--application", name, "--listen", f"mysql://127.0.0.1:{port}"]
-                    listens += ["--wait-keys"] * (pair == "keys")
+                    listens = ["--application", name, "--listen", f"mysql://127.0.0.1:{port}"]
+                    listens += ["--wait-keys=no"] * (pair == "proxy")
                     daemons.append(
                         Process([build / "bin/treaty-proxy", *listens, *serves], log).start().listening(port)
                     )
@@ -165,7 +161,7 @@ class Bench:
     def program(self, row: Row, server: str) -> Iterator[Process]:
         (payer, _), (payee, _) = self.pairs[row.databases]
         env = {"WAY": row.way, "PAYER": payer, "PAYEE": payee, "ACCOUNTS": str(ACCOUNTS), "URL": self.url}
-        env |= {"TREATY_COMPAT": row.compat, "TREATY_SERVER": server, "TREATY_TOKEN_FILE": self.tc.data + "/token"}
+        env |= {"TREATY_COORDINATOR_URL": server, "TREATY_TOKEN_FILE": self.tc.data + "/token"}
         env |= {"WORK": row.work, "PYTHONDONTWRITEBYTECODE": "1"}
         process = Process(self.commands[row.language, row.commit], f"{self.folder}/bank.log", env).start()
         try:
@@ -221,11 +217,11 @@ def main() -> None:
     parser.add_argument("--far", action="store_true")
     args, load = parser.parse_intermixed_args(), os.getloadavg()[0]
     groups = [
-        [Row(language, work, title, way, databases, "0.6", args.old)] * bool(args.old)
-        + [Row(language, work, title, way, databases, level, "") for level in levels]
+        [Row(language, work, title, way, databases, args.old)] * bool(args.old)
+        + [Row(language, work, title, way, databases, "")]
         for language in ("Go", "Python")
         for work, paths in PATHS.items()
-        for title, way, databases, levels in paths
+        for title, way, databases in paths
         if all(re.search(word, f"{language} {work} {title}") for word in args.words)
     ]
     runs: dict[Row, list[Run]] = {row: [] for group in groups for row in group}
@@ -245,14 +241,14 @@ def main() -> None:
         return "" if row == first else f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
 
     lines = [
-        [f"{row.language} {row.commit}".strip(), row.work, row.title, "" if row.way == "plain" else row.compat]
+        [f"{row.language} {row.commit}".strip(), row.work, row.title]
         + [f"{requests[row]:.3g}", f"{rate:.0f}", *(f"{ms:.1f}" for ms in cpu_ms)]
         + [ratio(row, group[0], "rate"), ratio(row, group[0], "cpu_ms")]
         for group in groups
         for row in group
         for rate, *cpu_ms in [map(statistics.median, zip(*runs[row], strict=True))]
     ]
-    headings = ["Package", "Work", "Path", "Level", "Requests", "Commits/s", "CPU, ms"]
+    headings = ["Package", "Work", "Path", "Requests", "Commits/s", "CPU, ms"]
     headings += ["Application's CPU, ms", "Databases' CPU, ms"]
     print(machine(load), table([*headings, "Ratio of rates", "Ratio of CPU"], lines), sep="\n\n")
 

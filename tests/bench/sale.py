@@ -4,8 +4,8 @@
 usage: sale.py BUILD [--buyers N] [--rounds N] [--proxy] [--parser] [--shape SHAPE] [POOL…]
 
 A buyer takes one item from the stock, pays for 50 ms, and records the sale with a second
-connection from the pool. Each pool runs with its default size and TREATY_COMPAT=0.6. The baseline
-is the same program with a connection for each buyer and no queue; it is left out above 80 buyers.
+connection from the pool. Each pool runs with its default size. The baseline
+is the same program with a connection for each buyer; it is left out above 80 buyers.
 The two take turns, and the median counts. The programs are in sale/.
 
 The Python pools have two more shapes. In "last" the payment takes 500 ms and comes first.
@@ -102,7 +102,6 @@ def main() -> None:
             | {
                 "PRODUCTS": str(products),
                 "POOL": str(args.buyers if baseline else 0),
-                "TREATY_COMPAT": "0.5" if baseline else "0.6",
             },
         ).stdout
         result = [float(word) for word in output.split()[-3:]]

@@ -188,7 +188,6 @@ class Bench:
                     coordinator,
                     "--application",
                     "transfer",
-                    "--require-xid",
                     "--log-level",
                     "error",
                 ]

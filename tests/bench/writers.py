@@ -22,7 +22,7 @@ from transfer import cpu_us  # noqa: E402
 
 sys.path += [str(ROOT / "tests/live/script")]
 from fixture import output  # noqa: E402
-from level import native_library  # noqa: E402
+from variant import native_library  # noqa: E402
 
 ACCOUNTS = """CREATE TABLE account (id int PRIMARY KEY, balance bigint NOT NULL, frozen bigint NOT NULL);
 INSERT INTO account SELECT generate_series(0, 9999), 0, 0; ANALYZE account"""
@@ -54,7 +54,7 @@ def main() -> None:
             output("psql", "-X", url, "-c", ACCOUNTS)
             if path != "plain":
                 native = ["--native-library", native_library(treaty)] if path == "native" else []
-                output(treaty, "at", "install", "--wait-reads", *native, url, env={"TREATY_COMPAT": "0.9"})
+                output(treaty, "at", "install", *native, url)
         for turn in range(args.rounds):
             for path, rows in reversed(runs) if turn % 2 else runs:
                 condition, count = UPDATES[rows]

@@ -1,16 +1,15 @@
 #!/usr/bin/env python3
-"""Runs a release's own package tests, taken from git history, against this build's servers.
+"""Runs the last release's own cases for a package, taken from git history, against this build's servers.
 
-usage: released.py BUILD_DIR LANGUAGE [RELEASE]
+usage: released.py BUILD_DIR LANGUAGE
 
-RELEASE is a version; the default is the last. The tests run twice: with the release's own package, and with today's.
-The short form runs a language's first service, and leaves out the slowest cases, some ways and some of Python's extras.
-Of the release's own packages, it runs only Go's. The cases set TREATY_COMPAT as that release did.
-WHOLE=1 runs everything. SHARE=N runs one share of the short form.
+The cases run twice: with the release's own package, and with today's.
+The short form runs a language's first service, and leaves out the slowest cases and some ways.
+Of the release's own packages, it runs only Go's.
+WHOLE=1 runs every case. SHARE=N runs one share of the short form.
 """
 
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -19,25 +18,12 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.dont_write_bytecode = True
-sys.path += [str(ROOT / "tests"), str(ROOT / "tests/live/script")]
-from level import ADVISED  # noqa: E402
+sys.path.append(str(ROOT / "tests"))
 from runner.series import SHARES  # noqa: E402
 
-RELEASES = {"0.4.0": "16aaf0e8", "0.5.0": "911d5b97", "0.6.0": "8f06ba67", "0.7.0": "6984afe7", "0.8.0": "d8633cef"}
-# A release's tests choose their own levels and libraries.
-DROPPED_VARIABLES = (
-    "CAPTURE_NATIVE",
-    "LEVEL",
-    "READS",
-    "TREATY_COMPAT",
-    "LONG",
-    "ROUNDS",
-    "WAYS",
-    "NEWEST",
-    "OLDEST",
-    "OFFSET",
-    "SHARE",
-)
+RELEASE, COMMIT = "0.9.0", "a720dfe4"
+# The release's tests choose their own setup and libraries.
+DROPPED_VARIABLES = ("CAPTURE_NATIVE", "LONG", "ROUNDS", "WAYS", "NEWEST", "OLDEST", "OFFSET", "SHARE")
 # Words for run.py. Today's tests have these cases too.
 SLOW = [
     "-saga_code_survives",
@@ -50,7 +36,6 @@ SLOW = [
     "-counts_only",
     "-in_a_pool",
     "-stays_open",
-    "-compat_values",
     "-never_overlaps",
     "-evictions",
     "-faulty_relay",
@@ -69,103 +54,100 @@ SLOW = [
     "-[mysql]",
     "-[sqlite]",
 ]
-PYTHON_EXTRAS = "package_test"  # they run twice on one database, which guide_test cannot
+# These ask for a behaviour, a treatyd or capture's functions from before that release. So do most of the extras.
+ABOUT_EARLIER_RELEASES = [
+    "-extras",
+    "-compat",
+    "-a_wait_for_the_own_caller_fails_only_with_0_9",
+    "-escape_only_warns_once_below_0_7",
+    "-mark_rules_only_warn_once_at_0_7",
+    "-receipt_is_not_asked_of_listed_targets_or_by_older_callers",
+    "-receipt_keys_are_closed_one_by_one_for_an_older_coordinator",
+    "-repeated_conflicts_name_the_queue_once",
+    "-saga_code_refuses_options_that_its_coordinator_would_ignore",
+    "-the_coordinators_url_alone_selects_the_level",
+    "-with_older_functions_a_locking_read_warns_once_and_waits_after_the_upgrade",
+]
 FIRST_SERVICE = {"python": "asgi", "go": "service", "typescript": "service", "java": "service"}
-# Text that is appended to a release's files before they meet today's package. It may complete a
-# test's own scaffolding, but must change no assertion: a failing one is a broken promise.
-ADDITIONS = {
-    # The mock lacks this method of its interface, which CreateTable now calls.
-    "0.4.0": {
-        "go/barrier_test.go": 'func (*statementLog) QueryString(context.Context, int, string, ...any) (string, error) { return "", nil }'
-    },
-}
-# Replacements of the same kind.
-REPLACEMENTS = {
-    "0.6.0": {
-        # Its example of an unknown level has become a known one.
-        "compat_cases.py": ('"0.7"', '"0.99"'),
-        # The mock sets a private flag, which now holds a level.
-        "python/direct_test.py": ('"opted_in", True', '"opted_in", treaty._coordinator.Compat.V0_6'),
-        # It lists the private classifier's fields, which have grown by one.
-        "python/spec_test.py": ('name != "kind"', 'name not in ("kind", "scans")'),
-    },
-    "0.7.0": {
-        # It scans the private lists of behaviours, which have gained a level. Those of its own levels must still match.
-        "compat_cases.py": ("re.findall(pattern, source)}", 're.findall(pattern, source) if "0." + minor in VALUES}'),
-        # It imports a private class, which has moved.
-        "java/src/openinview/Retries.java": ("internal.HibernateNames", "internal.jpa.HibernateNames"),
-    },
-}
-REPLACEMENTS["0.8.0"] = REPLACEMENTS["0.7.0"]
-# These tests find a hint for people by its level, and each hint names the newest one.
-HINTS = {
-    "escape_cases.py": 'sum("TREATY_COMPAT=0.7',
-    "queue_cases.py": "set TREATY_COMPAT=0.6",
-    "tcc_cases.py": '"TREATY_COMPAT=0.7',
-}
-# From 0.8.0 on, they take that level from a constant.
-NAMED_HINTS = dict.fromkeys(("escape_cases.py", "mark_cases.py", "queue_cases.py", "tcc_cases.py"), "COMPAT=")
+# The changelog's upgrade steps, applied to the release's test services before they meet today's package.
+# They must change no assertion: a failing one is a broken promise.
+REPLACEMENTS = [
+    ("go/steps.go", "Servers: options.Servers", 'CoordinatorURL: strings.Join(options.Servers, ",")'),
+    ("go/steps.go", " Compat: options.Compat,", ""),
+    (
+        "java/src/service/Steps.java",
+        '.servers(options.texts("servers"))',
+        '.coordinatorUrl(String.join(",", options.texts("servers")))',
+    ),
+    ("java/src/service/Steps.java", '.compat(options.text("compat"))', ""),
+    ("java/src/service/Service.java", "null, false));", "null));"),  # a private class
+    ("java/build", '"$here"/src/*/*.java "$here/$boot"/*/*.java', '"$here"/src/service/*.java'),
+    (
+        "python/steps.py",
+        '    if "retry_ms"',
+        '    if "servers" in settings:\n        settings["coordinator_url"] = ",".join(settings.pop("servers"))\n    if "retry_ms"',
+    ),
+    ("typescript/service.ts", "servers: client?.servers,", "coordinatorUrl: client?.servers?.join(),"),
+    ("typescript/service.ts", ", compat: client?.compat", ""),
+    ("typescript/service.ts", " type Compat,", ""),
+    ("typescript/service.ts", "; compat?: Compat", ""),
+    ("typescript/tsconfig.json", '"*.ts", "*.cts"', '"service.ts"'),
+]
 
 
-def export(commit: str, tree: Path, *paths: str) -> None:
-    """Replaces those paths in the tree. Its folder build/ stays, with the installed drivers."""
+def export(tree: Path) -> Path:
+    """Puts the release's packages and tests into the tree. Its folder build/ stays, with the installed drivers."""
+    paths = "LICENSE", "clients", "docs", "samples", "scripts", "tests"
+    tree.mkdir(parents=True, exist_ok=True)
     for path in paths:
         shutil.rmtree(tree / path, ignore_errors=True)
-    archive = subprocess.run(["git", "archive", commit, *paths], cwd=ROOT, stdout=subprocess.PIPE, check=False)
+    archive = subprocess.run(["git", "archive", COMMIT, *paths], cwd=ROOT, stdout=subprocess.PIPE, check=False)
     if archive.returncode:
-        sys.exit(f"cannot read the commit {commit}; this test needs the clone's history (git fetch --unshallow)")
+        sys.exit(f"cannot read the commit {COMMIT}; this test needs the clone's history (git fetch --unshallow)")
     subprocess.run(["tar", "-x", "-C", tree], input=archive.stdout, check=True)
+    return tree
 
 
-def allow_source_folders(tree: Path) -> None:
-    """A release's script hashes the TypeScript package's sources, and fails on a folder among them."""
-    script = tree / "tests/clients/typescript/build"
-    script.write_text(script.read_text().replace('"src/*"', '"src/**/*.ts"'))
+def upgrade_packages(tree: Path) -> Path:
+    """Gives an exported tree today's packages."""
+    shutil.rmtree(tree / "clients")
+    shutil.copytree(ROOT / "clients", tree / "clients", ignore=shutil.ignore_patterns("node_modules", "dist", "target"))
+    for path, old, new in REPLACEMENTS:
+        source = tree / "tests/clients" / path
+        assert old in source.read_text(), (path, old)
+        source.write_text(source.read_text().replace(old, new))
+    return tree
 
 
-def synchronize_racing_steps(tree: Path) -> None:
-    """A release's Go service leaves the order of two goroutines to the scheduler, so it gets today's lines for them."""
-    path, race = "tests/clients/go/order_saga.go", re.compile(r"if item\.Race != nil \{.*?<-ended\)", re.S)
-    (synchronized,) = race.findall((ROOT / path).read_text())
-    if (source := tree / path).exists():
-        source.write_text(race.sub(lambda _: synchronized, source.read_text()))
+def build_service(tree: Path, language: str) -> Path:
+    """The language's first test service."""
+    out = tree / "build/clients" / language
+    out.mkdir(parents=True, exist_ok=True)
+    subprocess.run([tree / "tests/clients" / language / "build", out], check=True)
+    return out / ("service-asgi" if language == "python" else "service")
 
 
-def upgrade_guides_pom(tree: Path, release: str) -> None:
-    """The pom.xml in a release's guide names that release's starter, so Maven would not take today's."""
-    version = re.findall(r"<version>.*?</version>", (ROOT / "clients/java/pom.xml").read_text())[0]
-    for guide in tree.glob("docs/*/java.md"):
-        guide.write_text(guide.read_text().replace(f"<version>{release}</version>", version))
-
-
-def words_of_share(tree: Path, language: str, share: str) -> list[str]:
-    """The release's run.py knows no shares, so it gets the names of the cases and modules."""
+def words_of_share(tree: Path, share: str) -> list[str]:
     if share == "all":
         return []
-    folder = tree / "tests/clients"
     lister = "import run; print(*(case.__name__ for case in run.cases.CASES))"
-    cases = subprocess.check_output([sys.executable, "-Bc", lister], cwd=folder, text=True).split()
-    modules = subprocess.check_output([folder / language / "check", tree], text=True).split()
-    return [*cases, *("extras/" + module for module in modules)][int(share) % SHARES :: SHARES]
+    cases = subprocess.check_output([sys.executable, "-Bc", lister], cwd=tree / "tests/clients", text=True).split()
+    return cases[int(share) % SHARES :: SHARES]
 
 
-def main(build: str, language: str, release: str = [*RELEASES][-1]) -> int:
-    tree = ROOT / f"build/released/{RELEASES[release]}-{language}"
-    tree.mkdir(parents=True, exist_ok=True)
-    export(RELEASES[release], tree, "LICENSE", "clients", "docs", "samples", "scripts", "tests")
-    synchronize_racing_steps(tree)
+def main(build: str, language: str) -> int:
+    tree = export(ROOT / f"build/released/{COMMIT}-{language}")
     env = {name: value for name, value in os.environ.items() if name not in DROPPED_VARIABLES}
     whole = env.get("WHOLE")
-    share = words_of_share(tree, language, os.environ.get("SHARE") or "all")
+    share = words_of_share(tree, os.environ.get("SHARE") or "all")
+    words = [language] if whole else [f"{language}/{FIRST_SERVICE[language]}", *SLOW, *share]
 
-    def run(title: str, ways: str, *short: str) -> int:
-        print(f"--- the tests of {release}, with {title}", flush=True)
+    def run(title: str, ways: str) -> int:
+        print(f"--- the tests of {RELEASE}, with {title}", flush=True)
         began = time.monotonic()
-        chosen = [word for word in share if "-extras" not in short or not word.startswith("extras/")]
-        words = [language] if whole else [f"{language}/{FIRST_SERVICE[language]}", *short, *chosen]
         status = subprocess.run(
-            [sys.executable, tree / "tests/clients/run.py", os.path.abspath(build), *words],
-            env=env if whole else env | {"WAYS": ways, "TESTS": PYTHON_EXTRAS},
+            [sys.executable, tree / "tests/clients/run.py", os.path.abspath(build), *words, *ABOUT_EARLIER_RELEASES],
+            env=env if whole else env | {"WAYS": ways},
             check=False,
         ).returncode
         print(f"--- {'FAILED' if status else 'passed'} with {title}, in {time.monotonic() - began:.0f} s", flush=True)
@@ -173,30 +155,10 @@ def main(build: str, language: str, release: str = [*RELEASES][-1]) -> int:
 
     # On a direct connection, the package itself calls capture's functions, which are this build's.
     # The packages send the same requests and statements, and Go runs them fastest.
-    status = run("its own package", "proxy,direct", *SLOW, "-extras") if whole or language == "go" else 0
-    shutil.rmtree(tree / "clients")
-    shutil.copytree(ROOT / "clients", tree / "clients", ignore=shutil.ignore_patterns("node_modules", "dist", "target"))
-    for path, text in ADDITIONS.get(release, {}).items():
-        with open(tree / "tests/clients" / path, "a", encoding="utf-8") as file:
-            file.write(f"\n{text}\n")
-    for path, (old, new) in REPLACEMENTS.get(release, {}).items():
-        script = tree / "tests/clients" / path
-        script.write_text(script.read_text().replace(old, new))
-    for path, hint in HINTS.items():
-        if (script := tree / "tests/clients" / path).exists():
-            script.write_text(script.read_text().replace(hint, hint.rpartition("=")[0] + "=" + ADVISED))
-    for path, hint in NAMED_HINTS.items():
-        if (script := tree / "tests/clients" / path).exists():
-            text = script.read_text().replace(hint + "{NEWEST}", hint + ADVISED)
-            script.write_text(text.replace(hint + '" + NEWEST', hint + ADVISED + '"'))
-    allow_source_folders(tree)
-    if language == "java":
-        upgrade_guides_pom(tree, release)
-    if language != "python" or whole:
-        return run("today's package", "proxy", *SLOW) or status
-    # The cases leave retries behind, which would reach the servers that Python's extras start on the same port.
-    return run("today's package", "proxy", *SLOW, "-extras") | run("today's package", "proxy", "extras") | status
+    status = run("its own package", "proxy,direct") if whole or language == "go" else 0
+    upgrade_packages(tree)
+    return run("today's package", "proxy") or status
 
 
 if __name__ == "__main__":
-    sys.exit(main(*sys.argv[1:]) if len(sys.argv) > 2 else __doc__)
+    sys.exit(main(*sys.argv[1:]) if len(sys.argv) == 3 else __doc__)

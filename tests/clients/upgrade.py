@@ -1,33 +1,24 @@
 #!/usr/bin/env python3
-"""Upgrades a deployment of an earlier release to this build, one process at a time, while money moves.
+"""Upgrades a deployment of the last release to this build, one process at a time, while money moves.
 
-usage: upgrade.py BUILD_DIR 0.4.0|0.5.0|0.6.0|0.7.0|0.8.0 [SCENARIO…]
+usage: upgrade.py BUILD_DIR [SCENARIO…]
 
   single    one coordinator on a local store; it is upgraded first, as the manual advises
   cluster   two nodes on PostgreSQL; one site is upgraded before them, and each version
             takes over from the other
 
-Each of two sites has a proxy for PostgreSQL, one for MariaDB, and a service in each language.
-The services' source is always that of the release: only their package changes. Transfers cross the
-sites and compete for a few accounts. The tables must agree with what the services answered.
+Each of two sites has an agent for PostgreSQL under capture, a proxy for MariaDB, and a service in each language,
+all set up as that release's guides do. The services' source is always that of the release: only their package changes.
+Transfers cross the sites and compete for a few accounts. The tables must agree with what the services answered.
 
-From 0.4.0, the busy PostgreSQL database changes to capture at the end. From 0.5.0 on it has capture
-throughout, the services connect straight to it, and each site has an agent in place of that proxy.
 Capture's functions are upgraded between the two sites, while rows are undecided.
-
-From 0.6.0, the first site turns TREATY_COMPAT=0.7 on while the other still has the old packages, and lists those
-as giving no receipts. At the end every service and treatyd ask for receipts, and reads wait.
-
-From 0.7.0 on, that is the setup throughout, at the release's level. At the end, one site after the other takes the newest level.
 """
 
 import collections
 import http.client
-import itertools
 import json
 import os
 import random
-import shutil
 import sys
 import threading
 import time
@@ -38,13 +29,11 @@ from urllib.parse import urlsplit
 
 sys.dont_write_bytecode = True
 sys.path.append(str(Path(__file__).resolve().parents[1] / "live/script"))
-# Old programs reject the harness's default level, so each step names its own.
-os.environ.update(LEVEL="unset", READS="undecided")
-from cases import FAIL, block, catch, insert, sql, unique  # noqa: E402
+from cases import FAIL, block, insert, sql, unique  # noqa: E402
+from direct_world import Direct  # noqa: E402
 from fixture import Process, Treatyd, check, check_equal, fetch, free_port, output, until  # noqa: E402
-from level import NEWEST  # noqa: E402
 from receipt_world import exchange  # noqa: E402
-from released import RELEASES, allow_source_folders  # noqa: E402
+from released import COMMIT, export, upgrade_packages  # noqa: E402
 from world import ROOT, World  # noqa: E402
 
 SERVICES = {"python": "service-wsgi", "go": "service", "typescript": "service"}
@@ -64,8 +53,9 @@ EFFECTS = {
 
 class Version:
     def __init__(self, build, tree):
-        self.treatyd, self.proxy = f"{build}/tc/host/treatyd", f"{build}/proxy/treaty-proxy"
-        self.treaty, self.has_capture = f"{build}/tc/cli/treaty", Path(tree, "capture").is_dir()
+        self.treatyd, self.proxy, self.treaty = (
+            f"{build}/bin/{name}" for name in ("treatyd", "treaty-proxy", "treaty")
+        )
         self.services = {}
         for language, program in SERVICES.items():
             out = f"{tree}/build/clients/{language}"
@@ -74,15 +64,10 @@ class Version:
             self.services[language] = f"{out}/{program}"
 
 
-def build_versions(build, release):
-    old, new = output(ROOT + "/tests/abi/release", RELEASES[release], timeout=3600), f"{ROOT}/build/upgrade/{release}"
+def build_versions(build):
+    old = output(ROOT + "/tests/abi/release", COMMIT, timeout=3600)
     output("cmake", "--build", old + "/build", "--target", "treatyd", "treaty-proxy", "treaty_cli", timeout=3600)
-    for folder, source in {"clients": ROOT, "tests": old, "scripts": old, "docs": old}.items():
-        shutil.rmtree(f"{new}/{folder}", ignore_errors=True)
-        shutil.copytree(f"{source}/{folder}", f"{new}/{folder}")
-    shutil.copy(ROOT + "/LICENSE", new)
-    allow_source_folders(Path(new))
-    return Version(old + "/build", old), Version(build, new)
+    return Version(old + "/build", old), Version(build, upgrade_packages(export(Path(ROOT, "build/upgrade"))))
 
 
 def restart(process, program, port):
@@ -137,14 +122,14 @@ class Site:
         self.name, self.ports, self.proxies = name, {db: free_port() for db in DATABASES}, {}
         self.services = [Service(language) for language in SERVICES]
 
-    def start(self, world, version, nodes, level_env):
-        env = world.service_env() | level_env | {"TREATY_SERVER": ",".join(node.url for node in nodes)}
+    def start(self, world, version, nodes):
+        env = world.service_env() | {"TREATY_COORDINATOR_URL": ",".join(node.url for node in nodes)}
         for db, port in self.ports.items():
-            url = world.urls[db]
-            env[db.upper() + "_PROXY_URL"] = url.replace(f":{urlsplit(url).port}/", f":{port}/")
-            role = [f"--listen={db}://127.0.0.1:{port}"]
-            if version.has_capture and db == "postgresql":
-                env["POSTGRESQL_PROXY_URL"], role = url, ["--agent", f"--metrics-listen=127.0.0.1:{port}"]
+            if db == "postgresql":
+                url, role = world.url("agent"), ["--agent", f"--metrics-listen=127.0.0.1:{port}"]
+            else:  # as `treaty proxy` of that release starts it
+                url, role = world.urls[db], ["--recommended", f"--listen={db}://127.0.0.1:{port}"]
+                env["MYSQL_PROXY_URL"] = url.replace(f":{urlsplit(url).port}/", f":{port}/")
             self.proxies[db] = (
                 Process(
                     [
@@ -155,7 +140,6 @@ class Site:
                         "--coordinator=" + ",".join(node.address for node in nodes),
                     ],
                     f"{world.folder}/{self.name}-{db}.log",
-                    level_env,
                 )
                 .start()
                 .listening(port)
@@ -173,11 +157,6 @@ class Site:
             restart(service.process, version.services[service.language], service.port)
             yield f"{self.name}: package for {service.language}"
 
-    def ask_for_receipts(self, but=(), level="0.7"):
-        for service in self.services:
-            service.process.env |= {"TREATY_COMPAT": level, "TREATY_NO_RECEIPTS": ",".join(but)}
-            restart(service.process, service.process.argv[0], service.port)
-
 
 @dataclass
 class Work:
@@ -193,7 +172,7 @@ class Load:
     def __init__(self, world, sites):
         self.world, self.sites, self.ledger = world, sites, []
         self.commits, self.stopping = collections.Counter(), threading.Event()
-        self.forwarder, self.unlisted_forwarder = world.peer.on(self.forward), world.peer.on(self.forward)
+        self.forwarder = world.peer.on(self.forward)
         self.credits, self.receipts = {}, collections.Counter()
         pool = ThreadPoolExecutor(CLIENTS)
         self.clients = [pool.submit(self.run) for _ in range(CLIENTS)]
@@ -212,15 +191,6 @@ class Load:
             return BAD_GATEWAY
         self.receipts[callee] += "tx-receipt" in headers
         return (200, headers, body) if status == 200 and not json.loads(body)["error"] else BAD_GATEWAY
-
-    def call_unlisted(self, caller, callee):
-        """A transfer to a callee that gives no receipt, by a URL that the caller has not exempted."""
-        work = Work("transfer", unique(), account=unique(), committed=False)
-        self.credits[work.note] = callee, callee.book("mysql", work)
-        call = {"do": "call", "url": f"{self.unlisted_forwarder}?{work.note}", "body": {}}
-        (work.xid, *_), error = caller.run(block(caller.book("postgresql", work), catch(call)))
-        check_equal("a success without a receipt", error, "rolled_back")
-        self.ledger.append(work)
 
     def step_for(self, work, caller, callee, fails):
         db, other = random.sample(DATABASES, 2)
@@ -288,18 +258,17 @@ class Load:
 
 
 class Deployment:
-    def __init__(self, world, scenario, old, release):
-        self.world, self.release, self.sites = world, release, [Site("east"), Site("west")]
-        self.targets = " ".join(service.url + "/" for site in self.sites for service in site.services)
-        self.has_0_7 = has_0_7 = release not in ("0.4.0", "0.5.0", "0.6.0")
+    def __init__(self, world, scenario, old):
+        self.world, self.sites = world, [Site("east"), Site("west")]
+        targets = " ".join(service.url + "/" for site in self.sites for service in site.services)
         # Steps are retried without limit, so only a refusal may compensate a saga.
         flags = [
             "--retry-first=50ms",
             "--retry-max=1s",
             "--saga-attempts=0",
             "--coordinator=bank:1",
-            "--http-targets=" + self.targets,
-            *["--receipt-targets=" + self.targets] * has_0_7,
+            "--http-targets=" + targets,
+            "--receipt-targets=" + targets,
         ]
         if scenario == "cluster":
             world.sql["postgresql"]("CREATE DATABASE store")
@@ -313,18 +282,12 @@ class Deployment:
             standby.start().listening(standby.http)
         for account in ACCOUNTS:
             self.on_both(insert(account))
-        self.had_capture = old.has_capture
-        if has_0_7:
-            self.make_reads_wait(old)
-        elif self.had_capture:
-            output(old.treaty, "at", "install", world.urls["postgresql"])
+        self.install_capture(old, "--service-role=shop", "--grant=agent")
         for site in self.sites:
-            site.start(world, old, self.nodes, {"TREATY_COMPAT": release.removesuffix(".0")} if has_0_7 else {})
+            site.start(world, old, self.nodes)
 
-    def make_reads_wait(self, version):
-        url = self.world.urls["postgresql"]
-        output("env", "TREATY_COMPAT=0.7", version.treaty, "at", "install", "--wait-reads", url)
-        self.world.sql["postgresql"](f"ALTER DATABASE {urlsplit(url).path[1:]} SET treaty.reads = 'wait'")
+    def install_capture(self, version, *options):
+        return output(version.treaty, "at", "install", self.world.url("treaty"), *options)
 
     def on_both(self, statement):
         return [row for db in DATABASES for row in self.world.sql[db](statement)]
@@ -341,25 +304,18 @@ class Deployment:
     def upgrade(self, new, load):
         """Yields after each step."""
         east, west = self.sites
-        turns_0_7_on = self.release == "0.6.0"
         first, last = self.nodes[0], self.nodes[-1]
         if first is last:
             restart(first, new.treatyd, first.http)
             yield "coordinator"
         yield from east.upgrade_proxies(new)
         yield from east.upgrade_packages(new)
-        if turns_0_7_on:
-            east.ask_for_receipts(but=[load.forwarder, *(service.url for service in west.services)])
-            for caller, callee in itertools.product(east.services, west.services):
-                load.call_unlisted(caller, callee)
-            yield "east: 0.7 beside old callers and callees"
-        if self.had_capture:
-            check("rows are undecided", self.captured_rows())
-            said = output("env", "TREATY_COMPAT=0.6", new.treaty, "at", "install", self.world.urls["postgresql"])
-            # A release's functions keep their version until the first change after it.
-            has_changed = output("git", "-C", ROOT, "diff", "--stat", RELEASES[self.release], "--", "capture/*.sql")
-            check("the install upgrades the functions", "upgraded from version" in said or not has_changed, said)
-            yield "capture's functions"
+        check("rows are undecided", self.captured_rows())
+        said = self.install_capture(new)
+        # A release's functions keep their version until the first change after it.
+        has_changed = output("git", "-C", ROOT, "diff", "--stat", COMMIT, "--", "capture/*.sql")
+        check("the install upgrades the functions", "upgraded from version" in said or not has_changed, said)
+        yield "capture's functions"
         if first is not last:
             restart(last, new.treatyd, last.http)
             yield "standby"
@@ -372,45 +328,8 @@ class Deployment:
             restart(first, new.treatyd, first.http)
             yield "old leader"
         yield from west.upgrade_packages(new)
-        if turns_0_7_on:
-            east.ask_for_receipts()
-            yield "east: receipts from callees with old proxies"
         yield from west.upgrade_proxies(new)
-        if turns_0_7_on:
-            yield from self.finish_0_7(new, load)
-        if self.has_0_7:
-            check("every callee has given a receipt", all(load.receipts[s] for s in east.services + west.services))
-            for site in self.sites:
-                site.ask_for_receipts(level=NEWEST)
-                yield f"{site.name}: {NEWEST}"
-
-    def finish_0_7(self, new, load):
-        services = [service for site in self.sites for service in site.services]
-        self.make_reads_wait(new)
-        for site in self.sites:
-            site.ask_for_receipts()
-            yield f"{site.name}: 0.7, with reads that wait"
-        for node in self.nodes:
-            node.argv.append("--receipt-targets=" + self.targets)
-            restart(node, new.treatyd, node.http)
-            yield "receipt_targets"
-        until("every callee has given a receipt", lambda: all(load.receipts[service] for service in services))
-
-    def install_capture(self, opened):
-        """The install waits for the parser's open transactions, so it decides them meanwhile."""
-        url = self.world.urls["postgresql"]
-        install = Process(
-            [self.world.build + "/bin/treaty", "at", "install", url, "--grant", urlsplit(url).username],
-            self.world.folder + "/install.log",
-        ).start()
-        until(
-            "the install has begun",
-            lambda: self.world.sql["postgresql"]("SELECT 1 FROM pg_namespace WHERE nspname = 'treaty_at'"),
-        )
-        check("the install waits for open transactions", install.runs(), install.tail())
-        self.decide(opened)
-        until("the install ends", lambda: not install.runs())
-        check("the install succeeds", install.stop() == 0, install.tail())
+        check("every callee has given a receipt", all(load.receipts[s] for s in east.services + west.services))
 
     def captured_rows(self):
         return self.world.sql["postgresql"]("SELECT xid FROM treaty_at.change")
@@ -435,8 +354,10 @@ class Deployment:
     def audit(self, ledger):
         tc = self.leader()
         until("every transaction ends", lambda: tc.api("transactions?limit=1")["transactions"] == [])
-        on_parsed = self.world.sql["mysql"] if self.had_capture else self.on_both
-        until("no undo record is left", lambda: not on_parsed("SELECT xid FROM undo_log WHERE log_status = 0"))
+        until(
+            "no undo record is left",
+            lambda: not self.world.sql["mysql"]("SELECT xid FROM undo_log WHERE log_status = 0"),
+        )
         until("no captured row is left", lambda: not self.captured_rows())
         effects, moved = collections.defaultdict(list), dict.fromkeys(ACCOUNTS, 0)
         for db in DATABASES:
@@ -464,8 +385,8 @@ class Deployment:
             )
 
 
-def play(world, scenario, old, new, release):
-    deployment = Deployment(world, scenario, old, release)
+def play(world, scenario, old, new):
+    deployment = Deployment(world, scenario, old)
     load = Load(world, deployment.sites)
     try:
         load.every_service_commits()
@@ -474,11 +395,6 @@ def play(world, scenario, old, new, release):
             print(f"{scenario}: {step}", flush=True)
             load.every_service_commits()
             deployment.decide(opened)
-            load.ledger.extend(opened)
-            opened = deployment.open_transactions()
-        if not old.has_capture:
-            print(f"{scenario}: capture", flush=True)
-            deployment.install_capture(opened)
             load.ledger.extend(opened)
             opened = deployment.open_transactions()
         load.every_service_commits()
@@ -496,15 +412,13 @@ def play(world, scenario, old, new, release):
     print(f"{scenario}: {answers[True]} committed, {answers[False]} not, {answers[None]} unknown; the tables agree")
 
 
-def main(build, release, *scenarios):
-    check(
-        "the release and the scenarios exist", release in RELEASES and set(scenarios) <= {"single", "cluster"}, __doc__
-    )
-    old, new = build_versions(os.path.abspath(build), release)
+def main(build, *scenarios):
+    check("the scenarios exist", set(scenarios) <= {"single", "cluster"}, __doc__)
+    old, new = build_versions(os.path.abspath(build))
     for scenario in scenarios or ("single", "cluster"):
-        world = World(build)
+        world = Direct(World(build))
         try:
-            play(world, scenario, old, new, release)
+            play(world, scenario, old, new)
         except BaseException:
             for log in Path(world.folder).glob("*.log"):
                 print(f"---- {log.name}", *log.read_text(errors="replace").splitlines()[-10:], sep="\n")
@@ -512,4 +426,4 @@ def main(build, release, *scenarios):
 
 
 if __name__ == "__main__":
-    sys.exit(main(*sys.argv[1:]) if len(sys.argv) > 2 else __doc__)
+    sys.exit(main(*sys.argv[1:]) if len(sys.argv) > 1 else __doc__)

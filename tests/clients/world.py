@@ -21,11 +21,8 @@ from urllib.parse import urlsplit
 
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "../.."))
 sys.path.append(ROOT + "/tests/live/script")
-inherited = dict(os.environ)
 from fixture import ENV, LIMIT_S, Process, Treatyd, fetch, free_port, output, until  # noqa: E402
-from level import NATIVE, OFFSET, native_library, native_options  # noqa: E402
-
-os.environ.update(inherited)  # that import drops the coordinator's address, which a language's extras need
+from variant import NATIVE, OFFSET, native_library, native_options  # noqa: E402
 
 # For the cases.
 __all__ = ["LIMIT_S", "NATIVE", "OFFSET", "fetch", "native_library", "native_options", "output"]

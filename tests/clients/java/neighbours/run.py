@@ -151,7 +151,9 @@ def a_conflict_passes_breakers_and_fallbacks(bank: Bank) -> None:
     for how in "feign", "caught", "annotated", "retry", "pooled", "future":
         bank.expect(f"hot/{how}?conflicts=1", 200, MOVED, "paid, 0 fallbacks, 0 failures")
         # The cause of a swallowed conflict is the call, not Feign's exception.
-        bank.expect(f"hot/{how}?conflicts=2", 500, UNTOUCHED, "credit-hot met a lock" if how == "caught" else "row is held")
+        bank.expect(
+            f"hot/{how}?conflicts=2", 500, UNTOUCHED, "credit-hot met a lock" if how == "caught" else "row is held"
+        )
     for how in "feign", "annotated", "future":
         bank.expect(f"hot/{how}?conflicts=0&down=true", 200, DEBITED, "paid, 1 fallbacks, 1 failures")
 
@@ -432,7 +434,11 @@ def main(build: str, *words: str) -> int:
         ),
         (
             # The opt-outs. Receipts would catch some of the failures that the safeguards are for.
-            [*(f"--treaty.{name}=false" for name in SAFEGUARDS), "--treaty.no-receipts=${bank.url},bank.Dubbo$Credits", *dubbo],
+            [
+                *(f"--treaty.{name}=false" for name in SAFEGUARDS),
+                "--treaty.no-receipts=${bank.url},bank.Dubbo$Credits",
+                *dubbo,
+            ],
             [
                 each_safeguard_can_be_turned_off,
                 an_unjoined_handler_warns_when_it_writes_without_receipts,

@@ -156,7 +156,7 @@ static inline void exec_command(const char *line)
 {
 	char command[8192];
 
-	(void)setenv("TREATY_SERVER", t.url, 1);
+	(void)setenv("TREATY_COORDINATOR_URL", t.url, 1);
 	(void)setenv("TREATY_TOKEN", WORLD_TOKEN, 1);
 	(void)unsetenv("NO_COLOR");
 	(void)snprintf(command, sizeof command, "'%s' %s", t.program, line);

@@ -20,7 +20,7 @@
  */
 
 #include "tests/fakes/sample.h"
-#include "tests/live/support/level.h"
+#include "tests/live/support/captured.h"
 #include "tests/live/support/live.h"
 #include "tests/live/support/native.h"
 #include "tests/random/reduce.h"
@@ -125,7 +125,8 @@ static void start_case(const struct run *r, uint64_t number)
 	(void)snprintf(
 		command, sizeof command,
 		"%s%s%s%s%sSEED=%llu FIRST=%llu COUNT=1 random_test %s%s%s %s",
-		level_variables(), r->source.migrates ? "MIGRATE=1 " : "",
+		captured_is_native() ? "CAPTURE_NATIVE=yes " : "",
+		r->source.migrates ? "MIGRATE=1 " : "",
 		*r->without ? "WITHOUT=" : "", r->without,
 		*r->without ? " " : "", (unsigned long long)r->source.seed,
 		(unsigned long long)number, captured_option(r->play.captured),

@@ -27,7 +27,7 @@ HEAD = """# Each test of CI: its CPU seconds with those of its servers, its elap
 NATIVE = [f"live/capture_{name}_native" for name in "reads waits guard direct kept_locks short_paths".split()]
 KINDS = {
     "live": [r"live/(relay|relay_nats|consume)_test"],
-    "long": [r"live/(fault_kill|store_pg_crash|partition)_test|live/cluster_.*", *NATIVE],
+    "long": [r"live/(fault_kill|store_pg_crash|partition)_test|live/cluster_.*", "isolation/anomalies_native", *NATIVE],
     "clients": [
         *(f"clients/{language}_.*" for language in ("python", "go", "typescript", "java")),
         "clients/released_.*",

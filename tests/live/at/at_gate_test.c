@@ -20,6 +20,7 @@ struct gate_world {
 	enum dialect dialect;
 	const char *dsn;
 	struct proxied proxy;
+	struct proxied lax; /* with --strict=no and --require-xid */
 	struct db *direct;
 	void *client, *rival;
 };
@@ -79,13 +80,14 @@ static int64_t sum(struct gate_world *w)
 	return sql_number(w->direct, "SELECT sum(n) FROM pen");
 }
 
-static void *connect_to(struct gate_world *w, const char *database)
+static void *connect_to(struct gate_world *w, const struct proxied *proxy,
+			const char *database)
 {
 	char dsn[400];
 
 	(void)snprintf(dsn, sizeof dsn, "%.*s/%s",
 		       (int)(strrchr(w->dsn, '/') - w->dsn), w->dsn, database);
-	return proxied_connect(&w->proxy, w->dialect, dsn);
+	return proxied_connect(proxy, w->dialect, dsn);
 }
 
 static void disconnect(struct gate_world *w, void *conn)
@@ -132,6 +134,16 @@ static void test_an_xid_may_not_come_behind_a_query_that_wrote(void **state)
 	struct gate_world *w = *state;
 	struct treaty_tx *tx = begin_global();
 
+	set_xid(w, w->client, NULL);
+	RUN(w, "BEGIN");
+	RUN(w, "SELECT bump()");
+	assert_false(proxied_set(w->dialect, w->client, "treaty_xid",
+				 treaty_xid(tx)));
+	RUN(w, "ROLLBACK");
+
+	/* A lax proxy looks at the query only when a write follows. */
+	disconnect(w, w->client);
+	w->client = proxied_connect(&w->lax, w->dialect, w->dsn);
 	set_xid(w, w->client, NULL);
 	RUN(w, "BEGIN");
 	RUN(w, "SELECT bump()");
@@ -208,11 +220,17 @@ static void test_a_database_without_phase_two_takes_no_write(void **state)
 	struct treaty_tx *tx = begin_global();
 
 	disconnect(w, w->client);
-	w->client = connect_to(w, "unserved");
+	w->client = connect_to(w, &w->proxy, "unserved");
 	set_xid(w, w->client, NULL);
 	RUN(w, "CREATE TABLE ink (id int PRIMARY KEY)");
 	set_xid(w, w->client, tx);
 	EXPECT(w, "INSERT INTO ink VALUES (1)", "0A000");
+	set_xid(w, w->client, NULL);
+	EXPECT(w, "INSERT INTO ink VALUES (1)", "0A000");
+
+	/* A lax proxy need not know the database's global locks. */
+	disconnect(w, w->client);
+	w->client = connect_to(w, &w->lax, "unserved");
 	set_xid(w, w->client, NULL);
 	RUN(w, "INSERT INTO ink VALUES (1)");
 	roll_back_global(tx);
@@ -239,6 +257,9 @@ static void test_a_statement_prepared_again_without_an_xid_is_refused(
 	struct gate_world *w = *state;
 	struct treaty_tx *tx = begin_global();
 
+	/* A strict proxy sees the second text, and can undo it. */
+	disconnect(w, w->client);
+	w->client = proxied_connect(&w->lax, w->dialect, w->dsn);
 	set_xid(w, w->client, tx);
 	RUN(w, "PREPARE s FROM 'UPDATE pen SET n = 1'");
 	set_xid(w, w->client, NULL);
@@ -297,6 +318,8 @@ static bool open_world(struct gate_world *w, const char *dsn)
 {
 	static const char *const flags[] = { "--lock-wait=100ms", "--retries=1",
 					     NULL };
+	static const char *const lax[] = { "--strict=no", "--require-xid",
+					   NULL };
 
 	w->dsn = dsn;
 	w->direct = sql_open(dsn);
@@ -313,13 +336,16 @@ static bool open_world(struct gate_world *w, const char *dsn)
 		       ? "CREATE FUNCTION bump() RETURNS int BEGIN UPDATE pen SET n = n + 1 WHERE id = 1; RETURN 1; END"
 		       : "CREATE FUNCTION bump() RETURNS int LANGUAGE sql AS 'UPDATE pen SET n = n + 1 WHERE id = 1 RETURNING 1'");
 	sql_do(w->direct, "CREATE VIEW bumping AS SELECT bump() AS n");
-	return proxied_start(&w->proxy, &treatyd, dsn, "served", flags);
+	return proxied_start(&w->proxy, &treatyd, dsn, "served", flags) &&
+	       proxied_start(&w->lax, &treatyd, dsn, NULL, lax);
 }
 
 static bool close_world(struct gate_world *w)
 {
+	const bool stopped = proxied_stop(&w->lax);
+
 	db_free(w->direct);
-	return proxied_stop(&w->proxy);
+	return proxied_stop(&w->proxy) && stopped;
 }
 
 #define ON(world, test)                                                        \

@@ -25,7 +25,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "script"))
 import pg_wire  # noqa: E402
 from fixture import Process, check, check_equal, fetch, free_port, output, select_cases, until  # noqa: E402
-from level import NATIVE, OFFSET, native_options  # noqa: E402
+from variant import NATIVE, OFFSET, native_options  # noqa: E402
 from proxy_world import Proxy, ProxyWorld, with_port  # noqa: E402
 
 __all__ = [

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from capture_world import Library, Session, check, check_equal, main, threads, until
-from level import native_library
+from variant import native_library
 
 SCHEMA = "CREATE TABLE item (id int PRIMARY KEY, n int); INSERT INTO item VALUES (1, 1), (2, 2), (3, 3)"
 PROBE = re.compile(r"EXPLAIN|treaty_at\.(?:before_read|after_read|wait_for_locked_rows|note_locking|reads_wait)\(")

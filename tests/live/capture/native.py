@@ -10,7 +10,7 @@ import subprocess
 from pathlib import Path
 
 from capture_world import CaptureWorld, Database, check, check_equal, main, output, until
-from level import native_library
+from variant import native_library
 from switch import BANK, Bank
 
 SCHEMA = "CREATE TABLE account (id int PRIMARY KEY, n int); INSERT INTO account VALUES (1, 0), (2, 0), (3, 0)"

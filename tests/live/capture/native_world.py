@@ -8,7 +8,7 @@ import sys
 from typing import Any
 
 from capture_world import Answer, CaptureWorld, Database, Session, check_equal
-from level import native_library
+from variant import native_library
 from reads_world import agents_round, xids
 
 LIBRARY = os.environ.get("NATIVE_LIBRARY") or native_library(sys.argv[3])

@@ -127,7 +127,9 @@ def the_safe_setup_passes_and_the_pool_stays_as_it_was():
     state = "SELECT pg_backend_pid(), name, setting FROM pg_settings WHERE name <> 'application_name'"
     before = w.sql(POOLED, state)
     with proxied(*SAFE_PROXY) as dsn:
-        expect({}, POOLED, dsn, TREATY_SERVER=f"http://127.0.0.1:{free_port()},{ENV['TREATY_SERVER']}")
+        expect(
+            {}, POOLED, dsn, TREATY_COORDINATOR_URL=f"http://127.0.0.1:{free_port()},{ENV['TREATY_COORDINATOR_URL']}"
+        )
         said = shell(f"treaty doctor --data-dir {w.tc.data} {POOLED} {dsn}").stdout
         check("the verdict", "\nNo problem found." in said, said)
         check("whose rights it checked", "the rights of this URL's user" in said, said)
@@ -149,20 +151,19 @@ def what_it_cannot_see_is_never_ok():
     down = url("shop:hunter2", free_port())
     expect({"database": "problem"}, down)
     check("the password stays secret", "hunter2" not in str(doctor(down)))
-    expect({"coordinator": "problem", "token": "not_checked"}, TREATY_SERVER=f"http://127.0.0.1:{free_port()}")
+    expect({"coordinator": "problem", "token": "not_checked"}, TREATY_COORDINATOR_URL=f"http://127.0.0.1:{free_port()}")
 
 
 def a_right_setup_with_one_treatyd_is_safe():
-    named = {"TREATY_SERVER": "", "TREATY_COORDINATOR_URL": ENV["TREATY_SERVER"]}
     admin("CREATE ROLE owners; GRANT ALL ON account, barrier TO owners; GRANT owners TO shop")
     admin("ALTER ROLE shop SET role = owners; CREATE ROLE proxied LOGIN IN ROLE shop")
     reconnect()
     command = f"treaty doctor --token-file {ADMIN_TOKEN} --ignore agents_auth,webhook "
     with proxied(*SAFE_PROXY) as dsn:
-        said = shell(f"{command} {POOLED} {dsn}", **named).stdout
+        said = shell(f"{command} {POOLED} {dsn}").stdout
         check("the verdict", "\nThis setup is safe." in said, said)
     with proxied(kind=PG) as dsn:
-        said = shell(command + url("proxied", urlsplit(dsn).port), **named).stdout
+        said = shell(command + url("proxied", urlsplit(dsn).port)).stdout
         check("the verdict through a proxy", "\nThis setup is safe." in said, said)
     check_equal("the pooled session's role", w.sql(POOLED, "SELECT current_user"), "owners")
     admin("ALTER ROLE shop RESET role")
@@ -170,15 +171,15 @@ def a_right_setup_with_one_treatyd_is_safe():
 
 
 def a_web_server_is_no_coordinator_and_each_node_needs_tls():
-    expect({"coordinator": "problem", "token": "not_checked"}, TREATY_SERVER=WALLET)
-    bare = ENV["TREATY_SERVER"].removeprefix("http://")
-    expect({"coordinator": "problem"}, TREATY_SERVER="", TREATY_COORDINATOR_URL=bare)
-    expect({"tls": "warning"}, TREATY_SERVER=ENV["TREATY_SERVER"] + ", http://127.0.0.2:1")
+    expect({"coordinator": "problem", "token": "not_checked"}, TREATY_COORDINATOR_URL=WALLET)
+    bare = ENV["TREATY_COORDINATOR_URL"].removeprefix("http://")
+    expect({"coordinator": "problem"}, TREATY_COORDINATOR_URL=bare)
+    expect({"tls": "warning"}, TREATY_COORDINATOR_URL=ENV["TREATY_COORDINATOR_URL"] + ", http://127.0.0.2:1")
 
 
 def localhost_is_the_port_as_for_the_drivers():
     lax = {"strict": "problem", "waiting_reads": "problem", "version_columns": "warning"}
-    with proxied() as dsn:
+    with proxied("--strict=no", "--wait-keys=no") as dsn:
         local = dsn.replace("127.0.0.1", "localhost")
         for scheme in "mysql", "mysql+pymysql", "mariadb+aiomysql":
             expect(lax, local.replace("mysql", scheme, 1))
@@ -241,7 +242,7 @@ def the_urls_of_drivers():
 def a_wrong_server_database_or_grant():
     wrong = f"http://127.0.0.1:{free_port()}"
     unknown = dict.fromkeys(("token", "database"), "not_checked")
-    expect({"coordinator": "problem"} | unknown, "--data-dir", w.tc.data, TREATY_SERVER=wrong)
+    expect({"coordinator": "problem"} | unknown, "--data-dir", w.tc.data, TREATY_COORDINATOR_URL=wrong)
     w.sql(w.dsn[MY], f"CREATE DATABASE s2; USE s2; {ACCOUNT}")
     with proxied(*SAFE_PROXY) as dsn:
         fix = expect({"tables": "problem", "agents": "not_checked"}, urlsplit(dsn)._replace(path="/s2").geturl())
@@ -256,13 +257,14 @@ def a_wrong_server_database_or_grant():
 def each_variable_of_the_environment():
     for code, wrong in (
         ("compat", {"TREATY_COMPAT": "0.7.0"}),
-        ("compat", {"TREATY_COMPAT": "0.6", "TREATY_COORDINATOR_URL": ENV["TREATY_SERVER"]}),
+        ("compat", {"TREATY_COMPAT": "0.6"}),
         ("outside", {"TREATY_OUTSIDE": "yes"}),
     ):
         shell(expect({code: "problem"}, **wrong) + "; treaty doctor", **wrong)
         shell(f"treaty doctor --ignore {code}", **wrong)
     expect({}, TREATY_COMPAT="0.9")
-    expect({}, TREATY_COORDINATOR_URL=ENV["TREATY_SERVER"], TREATY_SERVER=WALLET)
+    expect({}, TREATY_SERVER=WALLET)
+    expect({}, TREATY_COORDINATOR_URL="", TREATY_SERVER=ENV["TREATY_COORDINATOR_URL"])
     check_equal("an unknown code", w.tc.treaty("doctor", "--ignore", "compact").returncode, USAGE)
     w.tc.good("token", "create", "viewer", "--scope", "read", "--out", f"{w.folder}/read.token")
     for wrong in "", f"{w.folder}/none", f"{w.folder}/read.token":
@@ -274,8 +276,12 @@ def each_variable_of_the_environment():
 
 
 def each_setting_of_the_role_and_then_the_reconnect():
-    for setting, code in ("strict", "strict"), ("reads", "waiting_reads"):
-        admin(f"ALTER ROLE shop IN DATABASE postgres RESET treaty.{setting}")
+    admin("ALTER ROLE shop IN DATABASE postgres RESET treaty.reads")
+    reconnect()
+    expect({}, POOLED)  # reads wait without a setting
+
+    for change, code in ("RESET treaty.strict", "strict"), ("SET treaty.reads = 'undecided'", "waiting_reads"):
+        admin(f"ALTER ROLE shop IN DATABASE postgres {change}")
         reconnect()
         fix = expect({code: "problem"}, POOLED)
         report = json.loads(w.tc.good("at", "check", POOLED, "--strict", "--json"))
@@ -283,11 +289,7 @@ def each_setting_of_the_role_and_then_the_reconnect():
         pid = w.sql(POOLED, "SELECT pg_backend_pid()")
         said = shell(fix).stderr
         check("the install names the old session", f"pid {pid} " in said and "RECONNECT" in said, said)
-        if setting == "reads":
-            # Without its ROLLBACK, PgBouncer would close the old session.
-            said = w.attempt(POOLED, "\\set ON_ERROR_STOP off\n" + JOIN).stderr
-            check("its join is refused", "lacks treaty.reads" in said, said)
-        else:
+        if code == "strict":
             w.sql(POOLED, WRITE)
         expect({"old_sessions": "problem"}, url("shop"))
         reconnect(expect({code: "problem", "old_sessions": "problem"}, POOLED))

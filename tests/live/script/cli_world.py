@@ -91,7 +91,7 @@ class World:
                                 os.environ["PATH"]])
         found = {"PATH": path, "HOME": self.folder, "TERM": "xterm",
                  "LC_ALL": "C.UTF-8",
-                 "TREATY_SERVER": "http://127.0.0.1:%d" % self.http}
+                 "TREATY_COORDINATOR_URL": "http://127.0.0.1:%d" % self.http}
         token = os.path.join(self.data, "token")
         if os.path.exists(token):
             found["TREATY_TOKEN_FILE"] = token

@@ -138,7 +138,7 @@ for form in FORMS:
                 matches("transactions?state=finished&", "transactions", name),
                 matches("locks?", "locks", name),
             )
-            == (2, 2, 2),
+            == (2, 2, 4),  # a lock for each row, and one for its table
             name,
         )
 for part, want in (("***", 2), (PASSWORD, 2), ("other", 0)):

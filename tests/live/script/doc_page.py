@@ -154,13 +154,13 @@ def run(steps, source, build, variables=None, guide=False):
         make_clone(folder + "/clone", source, build, ports)
         env = {name: value for name, value in os.environ.items() if not name.startswith("TREATY_")}
         env.update(
-            TREATY_SERVER="http://127.0.0.1:" + ports[HTTP],
+            TREATY_COORDINATOR_URL="http://127.0.0.1:" + ports[HTTP],
             XDG_CONFIG_HOME=folder,
             XDG_STATE_HOME=folder,
             TMPDIR=folder,
         )
         if guide:
-            del env["TREATY_SERVER"]
+            del env["TREATY_COORDINATOR_URL"]
             os.remove(f"{folder}/clone/build/dev/{TREATYD}")
             os.symlink(f"{build}/{TREATYD}", f"{folder}/clone/build/dev/{TREATYD}")
         env.update(variables or {})

@@ -361,7 +361,7 @@ def a_hidden_truncation_is_noticed():
             "transactions",
             "-o",
             os.path.join(w.folder, name),
-            TREATY_SERVER=f"http://127.0.0.1:{proxy.server_port}",
+            TREATY_COORDINATOR_URL=f"http://127.0.0.1:{proxy.server_port}",
         )
         same(name, (said.returncode, list(Path(w.folder).glob("cut*"))), (1, []))
 

@@ -325,7 +325,7 @@ def command(d):
     """treaty login, whoami, logout; the file is nobody else's."""
     home = os.path.join(d.folder, "home")
     os.mkdir(home)
-    env = {"HOME": home, "PATH": os.environ["PATH"], "TREATY_SERVER":
+    env = {"HOME": home, "PATH": os.environ["PATH"], "TREATY_COORDINATOR_URL":
            "http://127.0.0.1:%d" % d.port}
 
     def run(*argv, typed=""):

@@ -312,7 +312,7 @@ class Recorder:
 
     def session_of(self, client):
         """The recording of a client's server session, cleared."""
-        token = f"DO {client.id}, 'recorded'"
+        token = f"SELECT {client.id}, 'recorded'"
         client.run(token)
         recording = next(s for s in self.sessions if token.encode() in s.up)
         recording.clear()

@@ -230,9 +230,9 @@ def certificate(name):
 
 
 def tls_is_verified_on_both_sides():
-    """A second proxy with a certificate stands for a server with TLS."""
+    """A lax proxy with a certificate stands for a server with TLS."""
     (cert, key), (other, other_key) = certificate("server"), certificate("other")
-    server = w.proxy("--tls-cert-file", cert, "--tls-key-file", key, "--require-tls")
+    server = w.proxy("--strict=no", "--tls-cert-file", cert, "--tls-key-file", key, "--require-tls")
     pg, my = (server.dsn[kind] for kind in KINDS)
     for dsn in (pg + "?sslmode=disable", my):
         done = subprocess.run(
@@ -269,7 +269,7 @@ def tls_is_verified_on_both_sides():
 def the_proxy_trusts_the_same_servers_as_libpq() -> None:
     """psql is the oracle, for each source of the parameters and each change of the CA file."""
     (cert, key), (other, _) = certificate("server"), certificate("other")
-    server = w.proxy("--tls-cert-file", cert, "--tls-key-file", key)
+    server = w.proxy("--strict=no", "--tls-cert-file", cert, "--tls-key-file", key)
     pg, my = (server.dsn[kind] for kind in KINDS)
     ca = write_file("ca", Path(other).read_text())
     services = write_file(
@@ -359,7 +359,7 @@ def a_stop_waits_for_open_transactions_only():
 
         proxy = w.proxy("--stop-timeout=100ms")
         undone(xid, before)
-        busy = open_client(proxy.dsn[kind], f"BEGIN;\n{ADD}\n")
+        busy = open_client(proxy.dsn[kind], f"SET treaty_xid = '';\nBEGIN;\n{ADD}\n")
         check("stop_timeout", proxy.stop() == 0 and "busy connections" in proxy.log(), proxy.log())
         busy.communicate("COMMIT;\n", 90)
         check("that transaction is rolled back", busy.returncode != 0 and balances() == before)

@@ -28,7 +28,7 @@ w.sql(direct[1], "CREATE TABLE legacy (id int PRIMARY KEY) ENGINE=MyISAM")
 tenant = direct[0] + "?options=-csearch_path%3Dtenant"
 state = Path(w.folder, "it's state")
 PRELUDE = """
-api() { curl -sS --oauth2-bearer "$TREATY_TOKEN" --json "$2" "$TREATY_SERVER/api/v1/$1"; }
+api() { curl -sS --oauth2-bearer "$TREATY_TOKEN" --json "$2" "$TREATY_COORDINATOR_URL/api/v1/$1"; }
 begin() { xid=$(api transactions '{"name": "'$1'", "timeout_ms": 600000}' | jq -r .xid); }
 add='UPDATE account SET balance = balance + 1'
 write() { begin $1; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'" -c "$add"
@@ -88,8 +88,10 @@ def set_balance(balance: int) -> None:
 
 
 def is_clean(what: str, balance: int) -> None:
+    images = "treaty_at.change", "undo_log WHERE log_status = 0"
     found = [
-        w.sql(dsn, "SELECT balance FROM account; SELECT count(*) FROM undo_log WHERE log_status = 0") for dsn in direct
+        w.sql(dsn, f"SELECT balance FROM account; SELECT count(*) FROM {table}")
+        for dsn, table in zip(direct, images, strict=True)
     ]
     check(what, found == [f"{balance}\n0"] * 2 and not stores(), found, stores())
 
@@ -114,7 +116,7 @@ def a_command_commits_or_is_undone():
     )
     check(
         "it prints no database password, and no needless warning",
-        "treaty:treaty" not in said and said.count("treaty dev:") == 16,
+        "treaty:treaty" not in said and said.count("installed capture") == 1 and said.count("treaty dev:") == 17,
         said,
     )
     is_clean("the commit stays, and the undecided transaction is undone", 1)
@@ -155,11 +157,11 @@ def without_a_command_it_serves_until_ctrl_c():
 def the_next_run_recovers_from_a_kill():
     set_balance(1)
     # A kill leaves an undecided transaction, and may leave the record of a committed one.
-    dev = Dev("""write kept; PGOPTIONS='-c treaty_xid=' psql -qX -c 'CREATE TABLE saved AS TABLE undo_log'
+    dev = Dev("""write kept; mariadb -e "SET treaty_xid = ''; CREATE TABLE saved AS SELECT * FROM undo_log"
              api transactions/$xid/commit '{"wait_ms": 60000}'; write killed; pause""")
     dev.says("paused")
     dev.stop(signal.SIGKILL)
-    w.sql(direct[0], "INSERT INTO undo_log TABLE saved ON CONFLICT DO NOTHING; DROP TABLE saved")
+    w.sql(direct[1], "INSERT IGNORE INTO undo_log SELECT * FROM saved; DROP TABLE saved")
     (killed,) = stores()
     Dev("true", databases=direct[:1]).ends(125, "from another treaty dev.* --data-dir " + re.escape(str(killed)))
     Dev("echo sees $(psql -XAtc 'SELECT balance FROM account')", databases=direct[::-1]).ends(0, "sees 2")
@@ -192,7 +194,8 @@ HTTPServer(("127.0.0.1", {port}), Handler).handle_request()"""
     ).ends(0, "sees 3 2")
     check(
         "a lock wait is not shown as a transaction",
-        "lock timeout" in said and re.findall(r"finished: xid=\S+ name=(.*)", said) == ["mixed status=Rollbacked"],
+        "lock_timeout has passed" in said
+        and re.findall(r"finished: xid=\S+ name=(.*)", said) == ["mixed status=Rollbacked"],
         said,
     )
     is_clean("the command starts, and its cancel lets the rollback finish", 2)
@@ -202,9 +205,9 @@ def a_later_run_repairs_a_hung_rollback():
     set_balance(2)
     dev = Dev("write dirty; pause")
     xid = dev.says(r"paused (\S+)")
-    w.sql(direct[0], "UPDATE account SET balance = 50")
+    w.sql(direct[1], "UPDATE account SET balance = 50")
     dev.ends(122, "1 hung.*The store is kept")
-    w.sql(direct[0], "UPDATE account SET balance = 3")
+    w.sql(direct[1], "UPDATE account SET balance = 3")
     Dev(f"{w.tc.program} tx retry {xid} -y -r repaired").ends(0, "an earlier run is unfinished")
     is_clean("a later run can repair a hung rollback", 2)
 
@@ -228,10 +231,7 @@ def a_named_store_stays():
     os.kill(int((named / "address").read_text().split()[-1]), signal.SIGKILL)
     dev.process.wait(120)
     dev.ends(123, "treatyd has died")
-    Dev("true", "--capture").ends(125, "only its own coordinator can finish")
-    check(
-        "another coordinator's database gets no capture", w.sql(direct[0], "SELECT to_regnamespace('treaty_at')") == ""
-    )
+    Dev("true").ends(125, "only its own coordinator can finish")
     dev = Dev(f"test $TREATY_TOKEN = {token}; write interrupted; pause", f"--data-dir={named}")
     dev.says("paused")
     dev.stop(signal.SIGTERM).ends(128 + signal.SIGTERM, "name=orphan status=Rollbacked")
@@ -248,7 +248,7 @@ def a_named_store_stays():
 
     Dev(
         """api messages '{"name": "later", "submit": true,
-         "deliveries": [{"to": "'$TREATY_SERVER'/healthz", "deliver_after_ms": 3600000}]}'
+         "deliveries": [{"to": "'$TREATY_COORDINATOR_URL'/healthz", "deliver_after_ms": 3600000}]}'
        api sagas '{"definition": {"name": "nap", "steps": [{"name": "nap", "sleep_ms": 3600000}]}}'""",
         f"--data-dir={named}",
         databases=[],
@@ -285,7 +285,10 @@ def a_failed_start_leaves_nothing():
     Dev("true", databases=[tenant, direct[0]]).ends(125, "with other options")
     Dev("true", databases=["", direct[0]]).ends(125, "--database is empty")
     os.environ.pop("PGHOST", None)
-    Dev("true", databases=["postgresql:///shop?port=1"]).ends(125, r'at (/\S+): cannot connect.* socket "\1"')
+    Dev("true", databases=["postgresql:///shop?port=1"]).ends(125, "database shop: connection to server on socket")
+    Dev("true", "--capture=no", databases=["postgresql:///shop?port=1"]).ends(
+        125, r'at (/\S+): cannot connect.* socket "\1"'
+    )
     Dev("true", f"--data-dir={w.tc.data}").ends(125, "has files that treaty dev did not make")
     Dev("true", databases=[direct[0] + "_missing"]).ends(125, "postgres_missing")
     Dev(None, "--", "/nonexistent", databases=[]).ends(127, "treaty dev: cannot run")
@@ -298,7 +301,7 @@ pg() { psql -qXAt -v ON_ERROR_STOP=1 "$TREATY_DIRECT_1" "$@"; }
 direct() { begin $1; pg <<END
 BEGIN; SELECT treaty_at.join('$xid', seal => true); $add; SELECT treaty_at.seal('$xid') AS body \gset
 \setenv BODY :body
-\! curl -fsS --oauth2-bearer "\$TREATY_TOKEN" --json "\$BODY" "\$TREATY_SERVER/api/v1/transactions/$xid/branches"
+\! curl -fsS --oauth2-bearer "\$TREATY_TOKEN" --json "\$BODY" "\$TREATY_COORDINATOR_URL/api/v1/transactions/$xid/branches"
 COMMIT;
 END
 }
@@ -325,12 +328,9 @@ def is_settled(what: str, balance: int) -> None:
 
 
 def capture_is_installed_recovered_and_checked():
-    Dev("true", "--capture", databases=direct[1:]).ends(125, "--capture needs a PostgreSQL")
-    Dev("true", "--capture", databases=[f"postgresql://clerk@{server}/shop"]).ends(
-        125, "cannot install capture in database shop"
-    )
-    Dev('test -z "$TREATY_DIRECT_1"', databases=[shop]).ends(0, "cannot protect.* table=account")
-    check("capture is installed only on request", not has_capture())
+    Dev("true", databases=[f"postgresql://clerk@{server}/shop"]).ends(125, "cannot install capture in database shop")
+    Dev('test -z "$TREATY_DIRECT_1"', "--capture=no", databases=[shop]).ends(0, "cannot protect.* table=account")
+    check("the opt-out installs none", not has_capture())
 
     said = Dev(
         DIRECT
@@ -340,7 +340,6 @@ def capture_is_installed_recovered_and_checked():
     pg -c "$add" || pg -c 'SET treaty.strict = off' -c "$add"
     begin proxied; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'" -c "$add"; api transactions/$xid/commit '{"wait_ms": 60000}'
     direct abandoned""",
-        "--capture",
         databases=[shop, direct[1]],
     ).ends(0, "name=abandoned status=Rollbacked")
     check(
@@ -358,7 +357,7 @@ def capture_is_installed_recovered_and_checked():
     dev.says("paused")
     dev.stop(signal.SIGKILL)
     Dev("true", f"--data-dir={w.folder}/other", databases=[shop]).ends(125, "dev-[0-9a-f]{8}:")
-    said = Dev(DIRECT + "echo sees $(pg -c 'TABLE account')", "--capture", databases=[shop]).ends(0, "sees 4")
+    said = Dev(DIRECT + "echo sees $(pg -c 'TABLE account')", databases=[shop]).ends(0, "sees 4")
     check("capture is installed once", "installed capture" not in said, said)
     is_settled("the next run recovers under capture too", 4)
 
@@ -369,17 +368,31 @@ def capture_is_installed_recovered_and_checked():
     )
 
 
+def another_coordinators_database_gets_no_capture():
+    w.sql(direct[0], "CREATE DATABASE parsed")
+    parsed, named = f"postgresql://boss@{server}/parsed", f"--data-dir={w.folder}/parsed"
+    w.sql(parsed, "CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account VALUES (1, 0)")
+    write = """begin orphan; psql -qX -c "SET treaty_xid = '$xid'" -c "$add"; pause"""
+    dev = Dev(write, named, "--capture=no", databases=[parsed])
+    dev.says("paused")
+    dev.stop(signal.SIGKILL)
+    Dev("true", databases=[parsed]).ends(125, "only its own coordinator can finish")
+    check("it is not installed", w.sql(parsed, "SELECT to_regnamespace('treaty_at')") == "")
+    Dev("true", named, databases=[parsed]).ends(0, "name=orphan status=Rollbacked")
+    check("its own coordinator recovers first", w.sql(parsed, "SELECT balance FROM account") == "0")
+    check("and then installs capture", w.sql(parsed, "SELECT to_regnamespace('treaty_at')") == "treaty_at")
+
+
 def capture_adds_no_table_and_takes_version_columns():
     w.sql(direct[0], "CREATE DATABASE fresh")
     fresh = f"postgresql://boss@{server}/fresh"
     w.sql(fresh, "CREATE TABLE account (balance int); INSERT INTO account VALUES (0)")
     Dev(
         """begin undone; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'" -c "$add" """,
-        "--capture",
         databases=[fresh],
     ).ends(0, "(?s)installed capture.*name=undone status=Rollbacked")
     tables = w.sql(fresh, "SELECT tablename FROM pg_tables WHERE schemaname = 'public'")
-    check("--capture creates no table among the user's", tables == "account", tables)
+    check("capture creates no table among the user's", tables == "account", tables)
     w.sql(fresh, "ALTER TABLE account ADD id int PRIMARY KEY DEFAULT 1, ADD version int DEFAULT 1")
     Dev(
         """begin undone; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'" -c 'UPDATE account SET version = 2' """,
@@ -400,10 +413,11 @@ CASES = (
     the_options_of_a_url_apply,
     a_failed_start_leaves_nothing,
     capture_is_installed_recovered_and_checked,
+    another_coordinators_database_gets_no_capture,
     capture_adds_no_table_and_takes_version_columns,
 )
 chosen = select_cases(CASES, sys.argv[5:])
 if a_command_commits_or_is_undone not in chosen:
-    Dev("true").ends(0)  # the first run creates the undo tables, which is_clean() reads
+    Dev("true").ends(0)  # the first run installs capture and creates the undo table, which is_clean() reads
 for case in chosen:
     case()

@@ -125,7 +125,8 @@ def mysql_dumps_load():
             "the new character set applies", under_run(my, MARIADB + "; exit 7", text.encode("cp1251"), 7) == b"D0AF\n"
         )
 
-    proxied, xid = w.proxy(databases=[my]).dsn["mysql"].rpartition("/")[0] + "/target", w.begin()
+    # A strict proxy refuses LOCK TABLES.
+    proxied, xid = w.proxy("--strict=no", databases=[my]).dsn["mysql"].rpartition("/")[0] + "/target", w.begin()
     done = w.attempt(
         proxied,
         f"""SET autocommit = 0; SET treaty_xid = '{xid}'; INSERT INTO unused VALUES (1); ROLLBACK; SET treaty_xid = '';

@@ -87,6 +87,8 @@ recorder = Recorder(urlsplit(DIRECT).port)
 RECORDED = with_port(DIRECT, recorder.port)
 proxy = w.proxy("--lock-wait=60s", "--retry-for=60s", databases=[RECORDED + "?ssl=0"])
 PROXIED = proxy.dsn["mysql"]
+# For the cases about writes that pass unchecked without an xid.
+LAX = w.proxy("--strict=no", databases=[RECORDED + "?ssl=0"]).dsn["mysql"]
 admin = Client(DIRECT)
 admin.run("CREATE DATABASE other", "CREATE TABLE other.t (id int PRIMARY KEY)")
 
@@ -139,9 +141,9 @@ def as_direct(work, capabilities):
 
 
 def bytes_pass_untouched(capabilities):
-    c = Client(PROXIED, capabilities | MULTI_STATEMENTS)
+    c = Client(LAX, capabilities | MULTI_STATEMENTS)
     check("compression is not offered", admin.offered & COMPRESS and not c.offered & COMPRESS)
-    fails(Client(PROXIED, unoffered=COMPRESS).verdict, 1043, "compression")
+    fails(Client(LAX, unoffered=COMPRESS).verdict, 1043, "compression")
     admin.run("DROP PROCEDURE IF EXISTS two", "CREATE PROCEDURE two() BEGIN SELECT 1; SELECT 2; END")
     recording = recorder.session_of(c)
     same("results", len(c.results("SELECT * FROM t; CALL two(); DO 1; SELECT nothing")), 6)
@@ -162,7 +164,7 @@ def bytes_pass_untouched(capabilities):
 
 
 def pipelined_commands_stay_one_round_trip(capabilities):
-    c = Client(PROXIED, capabilities)
+    c = Client(LAX, capabilities)
     recording = recorder.session_of(c)
     batch = [c.query_packet(f"SELECT {i}") for i in range(20)]
     if c.mariadb:
@@ -350,7 +352,7 @@ def several_statements_answer_as_direct(capabilities):
 
 
 def what_was_sent_before_the_xid_counts(capabilities):
-    c = Client(PROXIED, capabilities)
+    c = Client(LAX, capabilities)
     update = c.prepare("UPDATE t SET b = CONCAT(IFNULL(b, ''), ?) WHERE s = ?")
     pinned = c.prepare("UPDATE t SET b = ? WHERE n > ? ORDER BY id LIMIT 1")
     drop = c.prepare("TRUNCATE t")
@@ -409,7 +411,7 @@ def a_statement_is_judged_as_it_was_prepared():
         ("SET sql_mode = ''", 'DELETE FROM t WHERE s = "a"', "DO 1; SET sql_mode = 'ANSI'"),
         ("SET NAMES utf8mb4", "UPDATE t SET s = 'é'", "/*!40101 SET NAMES latin1 */"),
     ):
-        c = Client(PROXIED, NEW | MULTI_STATEMENTS)
+        c = Client(LAX, NEW | MULTI_STATEMENTS)
         c.run(first)
         statement, neutral = c.prepare(sql), c.prepare("UPDATE t SET n = 0 WHERE id = 3")
         with rolled_back(c):
@@ -624,7 +626,7 @@ def round_trips_are_few():
 
 
 def once_lasts_for_one_local_transaction():
-    c = Client(PROXIED, NEW | MULTI_STATEMENTS)
+    c = Client(LAX, NEW | MULTI_STATEMENTS)
     with rolled_back() as xid:
         once = f"SET treaty_xid_once = '{xid}'"
         for texts in (
@@ -674,7 +676,7 @@ def once_outlasts_only_connector_js_own_statements():
 def a_local_transaction_has_one_xid():
     c = Client(PROXIED)
     with rolled_back() as xid, rolled_back() as second:
-        c.run("BEGIN", "UPDATE t SET n = 0")
+        c.run("SET treaty_xid = ''", "BEGIN", "UPDATE t SET n = 0")
         fails(c.query(f"SET treaty_xid = '{xid}'"), REFUSED, "outside any global")
         c.run("ROLLBACK", f"SET treaty_xid = '{xid}'", "BEGIN", "UPDATE t SET n = 0")
         for other in (second, ""):
@@ -685,7 +687,7 @@ def a_local_transaction_has_one_xid():
 
 def an_error_may_have_ended_the_transaction():
     c = Client(PROXIED)
-    c.run("BEGIN")
+    c.run("SET treaty_xid = ''", "BEGIN")
     fails(c.query("CREATE TABLE t (id int)"), 1050)  # it commits first
     with rolled_back(c):
         same("in autocommit", c.run("UPDATE t SET n = 0").status & IN_TRANSACTION, 0)
@@ -705,7 +707,7 @@ def a_reset_forgets_the_xid_and_the_transaction():
 
 
 def another_database_passes_and_is_refused_in_an_xid(capabilities):
-    c = Client(PROXIED, capabilities | MULTI_STATEMENTS, "other")
+    c = Client(LAX, capabilities | MULTI_STATEMENTS, "other")
     c.run("DELETE FROM t")
     elsewhere = c.prepare("DELETE FROM t")
     with rolled_back(c):

@@ -54,6 +54,8 @@ admin.sql("""
 admin.sql("CREATE DATABASE other")
 proxy = w.proxy("--lock-wait", "10min", "--retry-for", "10min", "--message-max", "1000000")
 VIA = proxy.dsn["postgresql"]
+# For the cases about writes that pass unchecked without an xid.
+LAX = w.proxy("--strict=no", "--message-max", "1000000").dsn["postgresql"]
 relay = Relay(DIRECT)
 RELAYED = w.proxy(
     "--lock-wait", "10min", "--retry-for", "10min", databases=[with_port(DIRECT, relay.port) + "?sslmode=disable"]
@@ -270,7 +272,7 @@ def essential(replies):
 def dialogues_are_as_direct():
     for name, steps in DIALOGUES.items():
         direct, left = play(Client(DIRECT), steps)
-        check(name + ", passing", play(Client(VIA), steps) == (direct, left))
+        check(name + ", passing", play(Client(LAX), steps) == (direct, left))
         before, xid = fill(), w.begin()
         replies, rows_in_xid = play(joined(xid), steps)
         for step, wanted, got in zip(steps, direct, replies, strict=True):
@@ -325,7 +327,8 @@ def a_migration_invalidates_a_prepared_result():
 
 
 def bytes_pass_untouched():
-    client, sent, received = Client(RELAYED), b"", []
+    lax = w.proxy("--strict=no", databases=[with_port(DIRECT, relay.port) + "?sslmode=disable"])
+    client, sent, received = Client(lax.dsn["postgresql"]), b"", []
     record = relay.of(client)
     start, answered = len(record.sent), len(record.received)
     copy = message("d", b"7\t7\t\\N\n") + message("c")
@@ -393,7 +396,7 @@ def nothing_runs_unjudged():
         ([named, query(redefine)], use, "26000"),
         ([named, query(f"DO $$BEGIN EXECUTE '{redefine}'; END$$")], use, "26000"),
     ):
-        client = Client(VIA)
+        client = Client(LAX)
         for step in earlier:
             check("before the xid", error(client.send(step)) is None, step)
         replies = client.send(query(f"SET treaty_xid = '{xid}'"))
@@ -481,10 +484,11 @@ def the_startup_option_joins():
     check("a bad xid", error(Client(VIA, treaty_xid="x").greeting) == "25000")
     check("a server refuses it", error(Client(DIRECT, treaty_xid=xid).greeting) == "42704")
     check("replication with an xid", error(Client(VIA, treaty_xid=xid, replication="database").greeting) == "0A000")
-    client = Client(VIA, replication="database")
+    check("replication through a strict proxy", error(Client(VIA, replication="database").greeting) == "0A000")
+    client = Client(LAX, replication="database")
     client.sql("IDENTIFY_SYSTEM")
     check("replication", error(client.send(query(f"SET treaty_xid = '{xid}'"))) == "0A000")
-    client = Client(VIA, database="other")
+    client = Client(VIA, database="other", treaty_xid="")
     client.sql("CREATE TABLE t (id int PRIMARY KEY)")
     client.sql(f"SET treaty_xid = '{w.begin()}'")
     check("another database", error(client.send(query("INSERT INTO t VALUES (1)"))))
@@ -624,7 +628,7 @@ def large_messages():
     check("both sides write a lot", len(column(replies)) == 105 and not error(replies))
     undone(xid, before)
 
-    client = Client(VIA)
+    client = Client(VIA, treaty_xid="")
     client.send(query("COPY t (s) FROM STDIN"), "G")
     replies = client.send(message("d", b"x" * 3000000 + b"\n") + message("c"))
     check("COPY has no limit", replies[0] == ("C", b"COPY 1\0"), replies)

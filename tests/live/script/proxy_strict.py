@@ -601,7 +601,7 @@ def trust_is_reloaded() -> None:
 
 
 def nothing_is_written_without_the_coordinator() -> None:
-    lonely = w.proxy("--strict", "--request-timeout=300ms")
+    lonely = w.proxy("--request-timeout=300ms")
     w.tc.stop(signal.SIGKILL)
     for each in w.kinds:
         reset(each)
@@ -610,9 +610,9 @@ def nothing_is_written_without_the_coordinator() -> None:
         balance_is(each, 100, "no write without the coordinator")
 
 
-strict = w.proxy("--strict", "--lock-wait=10min")
-hasty = w.proxy("--strict", "--lock-wait=20ms", "--rows-max=10")
-plain = w.proxy("--require-xid")
+strict = w.proxy("--lock-wait=10min")
+hasty = w.proxy("--lock-wait=20ms", "--rows-max=10")
+plain = w.proxy("--strict=no", "--require-xid")
 for each in w.kinds:
     w.sql(strict.dsn[each], OUTSIDE + SCHEMA + ROUTINES[each])
 ON_EACH_KIND = (

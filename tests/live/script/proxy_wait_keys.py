@@ -9,7 +9,6 @@ the option.
 
 import os
 import random
-import subprocess
 import sys
 import time
 from collections import Counter
@@ -20,9 +19,9 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from fixture import Treatyd, check, check_equal, select_cases, until
-from level import OFFSET
+from variant import OFFSET
 from mysql_wire import CURSOR_EXISTS, MULTI_STATEMENTS, NEW, OLD, Client, Result
-from proxy_world import Proxy, ProxyWorld
+from proxy_world import ProxyWorld
 
 SEED, COUNT = int(os.environ.get("SEED", 1 + OFFSET)), int(os.environ.get("COUNT", "120"))
 CONFLICT = 1213
@@ -109,9 +108,7 @@ class Site:
         self.admin = Client(dsn)
         self.admin.run("CREATE TABLE side (s int PRIMARY KEY)")
         w.coordinator = ",".join(node.address for node in nodes)
-        self.proxy = w.proxy(
-            "--wait-keys", "--strict", "--lock-wait=60s", "--retry-for=60s", "--request-timeout=60s", databases=[dsn]
-        )
+        self.proxy = w.proxy("--lock-wait=60s", "--retry-for=60s", "--request-timeout=60s", databases=[dsn])
         self.holder = Client(w.proxy(databases=[dsn]).dsn["mysql"], database=name)
         self.readers = {caps: self.connect(caps) for caps in twins}
 
@@ -468,12 +465,6 @@ def other_statements_work_as_without_the_option() -> None:
     alone.end(holder, "rollback")
 
 
-def the_option_is_refused_for_postgresql() -> None:
-    argv = Proxy(w, ["--wait-keys"], [DIRECT._replace(scheme="postgresql").geturl()]).argv
-    done = subprocess.run(argv, capture_output=True, text=True, check=False, timeout=90)
-    check("it names the remedy", done.returncode != 0 and "--wait-reads" in done.stderr, done.stderr)
-
-
 alone = Site("alone", Treatyd(sys.argv[2], w.folder + "/alone").start().ready())
 alone.admin.run(
     "CREATE TABLE orders (id int PRIMARY KEY, no varchar(9) UNIQUE, paid int)",
@@ -484,7 +475,6 @@ CASES = [
     one_local_transaction_can_opt_out,
     a_retry_never_meets_its_own_rollback,
     readers_take_no_lock,
-    the_option_is_refused_for_postgresql,
     other_statements_work_as_without_the_option,
     the_wait_is_the_usual_one,
     readers_share_the_checks_of_a_table_and_see_its_new_key,

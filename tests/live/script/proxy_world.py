@@ -19,7 +19,7 @@ import urllib.error
 from urllib.parse import urlsplit
 
 from fixture import World, check, free_port, opener, until
-from level import native_options
+from variant import native_options
 
 KINDS = ("postgresql", "mysql")
 

@@ -86,6 +86,7 @@ def only_phase_two_starts_with_a_low_compat() -> None:
     is_refused(w.tc.program, "run", *target, "--", "true", status=125)
     is_refused(w.tc.program, "dev", "--", "true", status=125)
 
+    w.sql(mysql, "UPDATE account SET n = 0")
     proxy, xid = w.proxy(databases=[mysql]), w.begin()
     w.sql(proxy.dsn["mysql"], f"SET treaty_xid = '{xid}'; UPDATE account SET n = 7 WHERE id = 1")
     proxy.stop()
@@ -98,6 +99,7 @@ def only_phase_two_starts_with_a_low_compat() -> None:
 def treaty_run_reads_the_restored_value() -> None:
     captured = new_database("captured")
     run(w.tc.program, "at", "install", captured)
+    w.sql(mysql, "UPDATE account SET n = 0")
     read = "SELECT n FROM account WHERE id = 1"
     for dsn, client in (captured, ["psql", "-qAtXc", read]), (mysql, ["mariadb", "-Ne", read]):
         proxy, xid = w.proxy(databases=[dsn]), w.begin()

@@ -12,6 +12,4 @@ target_compile_definitions(live_servers PRIVATE
   RELAY_BINARY="$<TARGET_FILE:treaty-relay>")
 set_source_files_properties(captured.c PROPERTIES
   COMPILE_DEFINITIONS "CLI_BINARY=\"${treaty_BINARY_DIR}/bin/treaty\";BUILD_FOLDER=\"${treaty_BINARY_DIR}\"")
-# Keeps the constructor of level.c in programs that call nothing there.
-target_link_options(live_servers INTERFACE LINKER:--undefined=level_reset)
 add_dependencies(live_servers trouble treaty-relay extension)

@@ -1,7 +1,6 @@
 #include "tests/live/support/captured.h"
 
 #include "base/base.h"
-#include "tests/live/support/level.h"
 #include "undo/undo_log.h"
 
 #include <fcntl.h>
@@ -10,6 +9,7 @@
 #include <regex.h>
 #include <spawn.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -104,7 +104,7 @@ static bool install_native(const char *admin_dsn)
 
 static bool install_as(const char *admin_dsn)
 {
-	return (!level_is_native() || install_native(admin_dsn)) &&
+	return (!captured_is_native() || install_native(admin_dsn)) &&
 	       run_cli("at", "install", admin_dsn, NULL);
 }
 
@@ -177,8 +177,13 @@ const char *captured_refusal(const char *sql, bool proxied)
 		    !(refusals[i].unless &&
 		      matches_pattern(sql, refusals[i].unless)))
 			return refusals[i].reason;
-	if (!level_is_native() &&
+	if (!captured_is_native() &&
 	    matches_pattern(sql, STATEMENT "COPY [^;]* TO STDOUT"))
 		return "COPY to the client while reads wait";
 	return NULL;
+}
+
+bool captured_is_native(void)
+{
+	return bytes_equal(bytes_of(getenv("CAPTURE_NATIVE")), BYTES("yes"));
 }

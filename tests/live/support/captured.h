@@ -33,4 +33,7 @@ bool captured_install(const char *dsn, enum captured how);
  * by patterns, so that the answer does not depend on Treaty's parser. */
 const char *captured_refusal(const char *sql, bool proxied);
 
+/* Whether CAPTURE_NATIVE=yes asks for capture's extension. */
+bool captured_is_native(void);
+
 #endif

@@ -3,7 +3,7 @@
 
 usage: rolling.py BUILD_DIR [SCENARIO…]      as root
 
-  upgrade   a group, from release 0.2.0 to this build. TREATYD_0_2_0 may name that
+  upgrade   a group, from the last release to this build. TREATYD_RELEASED may name that
             release's treatyd; otherwise it is built from the history, once
   single    one node on a volume
   tls       a group with TLS for HTTP, mutual TLS for agents, and a base path
@@ -31,7 +31,7 @@ from cluster import GATEWAY, Network, Release, fetch  # noqa: E402
 
 BUILD = Path(sys.argv[1]).resolve()
 TREATYD, TREATY = BUILD / "bin/treatyd", BUILD / "bin/treaty"
-RELEASE_0_2_0 = "3b69e86"
+RELEASED = "a720dfe4"  # 0.9.0
 APPLICATIONS = ["sender", "receiver"]
 PAIRS, FUNDS = 3, 10**9
 SERVICE = f"{RELEASE}.{NAMESPACE}.svc"
@@ -112,18 +112,8 @@ def treaty(release, *command):
     output(TREATY, f"--server=http://{leader.dns_name}:7091", f"--token-file={leader.volume}/data/token", *command)
 
 
-def create_credentials_by_hand(release, credentials):
-    """0.2.0 does not read credentials_dir."""
-    for name, command in (
-        ("prometheus.read.token", ["token", "create", "prometheus", "--scope=read"]),
-        *((f"{name}.key", ["key", "create", name]) for name in APPLICATIONS),
-    ):
-        (credentials / name).unlink()
-        treaty(release, *command, f"--out={credentials / name}")
-
-
-def use_new_features(release, credentials):
-    """Stores what 0.2.0 does not know: a login session, a business key and a bulk job."""
+def store_more_than_transfers(release, credentials):
+    """A login session, a business key and a bulk job."""
     leader = release.leader()
     headers = {"Host": SERVICE, "Content-Type": "application/json"}
     bearer = {"Authorization": "Bearer " + (leader.volume / "data/token").read_text().strip()}
@@ -193,8 +183,6 @@ def play(scenario, first_program, network, folder, server):
     release = Release(network, folder, manifests, secrets, first_program)
     [scrape] = of_kind(manifests, "PodMonitor")[0]["spec"]["podMetricsEndpoints"]
     credentials = release.files / scrape["authorization"]["credentials"]["name"]
-    if scenario == "upgrade":
-        create_credentials_by_hand(release, credentials)
     bearer = {
         "Authorization": "Bearer " + (credentials / scrape["authorization"]["credentials"]["key"]).read_text().strip()
     }
@@ -223,11 +211,11 @@ def play(scenario, first_program, network, folder, server):
     for pod in release.roll(TREATYD):
         observe()
         if scenario == "upgrade" and pod is release.pods[-1]:
-            for successor in pod, release.pods[0]:  # 0.2.0 must be able to lead after this build has
+            for successor in pod, release.pods[0]:  # the release must be able to lead after this build has
                 treaty(release, "group", "move", successor.name)
                 until(successor.name + " leads", lambda successor=successor: release.leader() is successor)
                 if successor is pod:
-                    use_new_features(release, credentials)
+                    store_more_than_transfers(release, credentials)
                 observe()
     check("this build leads in the end", output(TREATYD, "--version") == "treatyd " + leaders[-1], leaders)
     for pair in load:
@@ -259,14 +247,14 @@ def play(scenario, first_program, network, folder, server):
     )
 
 
-def treatyd_0_2_0():
-    if "TREATYD_0_2_0" in os.environ:
-        return Path(os.environ["TREATYD_0_2_0"])
+def released_treatyd():
+    if "TREATYD_RELEASED" in os.environ:
+        return Path(os.environ["TREATYD_RELEASED"])
     sys.path.insert(0, str(ROOT / "tests/bench"))  # first, because the demo has a group.py too
     from compare import build_baseline
 
-    program = build_baseline(BUILD, RELEASE_0_2_0)
-    check("release 0.2.0 builds", program)
+    program = build_baseline(BUILD, RELEASED)
+    check("the last release builds", program)
     return program
 
 
@@ -290,7 +278,7 @@ def main():
         )
         for scenario in scenarios:
             (top / scenario).mkdir()
-            play(scenario, treatyd_0_2_0() if scenario == "upgrade" else TREATYD, network, top / scenario, server)
+            play(scenario, released_treatyd() if scenario == "upgrade" else TREATYD, network, top / scenario, server)
     except BaseException:
         for log in top.glob("*/*.log"):
             print(f"---- {log}", *log.read_text().splitlines()[-25:], sep="\n")

@@ -27,10 +27,11 @@ HEAD = """# Each test of CI: its CPU seconds with those of its servers, its elap
 NATIVE = [f"live/capture_{name}_native" for name in "reads waits guard direct kept_locks short_paths".split()]
 KINDS = {
     "live": [r"live/(relay|relay_nats|consume)_test"],
-    "long": [r"live/(fault_kill|store_pg_crash|partition)_test|live/cluster_.*", "isolation/anomalies_native", *NATIVE],
+    "long": [r"live/(fault_kill|store_pg_crash|partition)_test|live/cluster_.*", *NATIVE],
     "clients": [
         *(f"clients/{language}_.*" for language in ("python", "go", "typescript", "java")),
         "clients/released_.*",
+        "isolation/anomalies_native",
     ],
     "mysql": [r"conformance/mysql_short|random/mysql|mysql/proxy.*(?<!large)", r".*postgresql18|mysql/capture_.*"],
     "console": [r"console/(?!code|id_token).*"],

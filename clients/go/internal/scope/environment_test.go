@@ -1,6 +1,7 @@
-package treaty_test
+package scope_test
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -31,7 +32,7 @@ func TestTheOptionWinsOverBothVariablesAndTheCoordinatorURLOverTheServer(t *test
 		if err != nil {
 			t.Fatal(err)
 		}
-		if xid, err := client.Begin(background, "case", treaty.TxOptions{}); xid != c.expected {
+		if xid, err := client.Begin(context.Background(), "case", treaty.TxOptions{}); xid != c.expected {
 			t.Errorf("got %q and %v, expected %s", xid, err, c.expected)
 		}
 	}

@@ -10,7 +10,7 @@
  * ID is a hash of the row's lock, and HOLDER is an xid. So the name fits into an HTTP header,
  * and shows no value. Two rows with one name merely share a queue.
  * treaty_at.held_row() makes the same form. Its ID starts with "new_" for a row that the holder
- * has inserted, if the client has level 0.9.
+ * has inserted, if the client relies on the deadlock detector.
  *
  * Pure.
  */

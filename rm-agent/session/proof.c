@@ -81,9 +81,8 @@ int proof_welcome(struct proof *p, struct bytes signature, const char **why)
 		return OK;
 	*why = signature.len == 0
 		       ? "it welcomed us without proving that it has this "
-			 "application's key: another program listens there, "
-			 "or a treatyd that is too old for keys. Check the "
-			 "address"
+			 "application's key: another program listens there. "
+			 "Check the address"
 		       : "its signature is not made with this application's "
 			 "key: another program listens there, or somebody is "
 			 "in between. Check the address, and that the key "

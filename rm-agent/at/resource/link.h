@@ -22,8 +22,7 @@
 
 struct at_link {
 	void *ctx;
-	struct treaty
-		*handle; /* for its level and its rule; NULL with a fake */
+	struct treaty *handle;  /* for its rule; NULL with a fake */
 	struct treaty *treatyd; /* for claims; NULL with Seata or a fake */
 	struct treaty_tx *(*current)(void *ctx); /* of this thread, or NULL */
 	uint64_t (*serial)(const struct treaty_tx *tx);

@@ -22,7 +22,6 @@
  *  - For an RPC, give the method "POST", the target "/shop.Wallet/Pay", and the
  *    status 200 or 500. gRPC wants the headers' names in lower case, and has a
  *    response's in its trailers.
- *  - These functions act alike at every level.
  */
 
 #include <treaty/treaty.h>

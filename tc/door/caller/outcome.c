@@ -160,7 +160,7 @@ static int member(struct arena *arena, const struct caller_answer *a,
 	return OK;
 }
 
-/* The packages say so, and those of 0.4.0 name the error of an old replica. A 4xx
+/* The packages say so, or name the error of a replica with other code. A 4xx
  * rejects the request, unless it is a timeout or a gateway's own code. */
 static bool shows_no_start(const struct caller_answer *a)
 {

@@ -291,7 +291,7 @@ static bool is_promised(const struct pair *p)
 		return !strstr(first, "child") && !strstr(second, "child");
 	if (p->key[0] == p->key[1] && strstr(first, "child"))
 		return false; /* one row */
-	/* One row too, by the cascade. At level 0.9, libtreaty then waits for the missing key. */
+	/* One row too, by the cascade. libtreaty then waits for the missing key. */
 	if (w.mysql && p->way == LIBRARY && p->key[0] == p->key[1] &&
 	    strstr(first, "DELETE FROM @") && strstr(second, "child"))
 		return false;

@@ -41,19 +41,25 @@ void dev_print_log_line(void *ctx, const char *line, size_t len)
 	static const char key[] = " msg=\"";
 	const char *end = line + len,
 		   *message = memmem(line, len, key, strlen(key));
-	const char *quote = NULL;
+	struct buf text;
 
 	(void)ctx;
-	if (message) {
-		message += strlen(key);
-		quote = memchr(message, '"', (size_t)(end - message));
-	}
-	if (quote)
-		(void)fprintf(stderr, "treaty dev: %.*s:%.*s",
-			      (int)(quote - message), message,
-			      (int)(end - quote - 1), quote + 1);
-	else
+	if (!message) {
 		(void)fwrite(line, 1, len, stderr);
+		return;
+	}
+	buf_init(&text, &mem_heap);
+	for (message += strlen(key); message < end - 1 && *message != '"';
+	     message++) {
+		if (*message == '\\' &&
+		    (message[1] == '"' || message[1] == '\\'))
+			message++;
+		buf_put_char(&text, *message);
+	}
+	message += message < end;
+	(void)fprintf(stderr, "treaty dev: %s:%.*s", buf_text(&text),
+		      (int)(end - message), message);
+	buf_fini(&text);
 }
 
 /* Reads the pending signals. Returns whether one has asked us to stop. */

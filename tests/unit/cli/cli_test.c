@@ -667,7 +667,7 @@ static void test_bash_completes_commands_options_and_xids(void **state)
 		const char *want;
 	} cases[] = {
 		{ "treaty to", "topic\ntoken\ntop\n" },
-		{ "treaty --server $TREATY_SERVER saga sk", "skip\n" },
+		{ "treaty --server $TREATY_COORDINATOR_URL saga sk", "skip\n" },
 		{ "treaty saga start --de", "--definition\n--deadline\n" },
 		{ "treaty message r", "replay\n" },
 		{ "treaty tx list --hu", "--hung\n" },

@@ -10,7 +10,7 @@
  *   treaty_options_init(&o, sizeof o);
  *   o.address = "tcp://127.0.0.1:7090";
  *   o.application = "order";
- *   treaty_open_strict(&t, &o);
+ *   treaty_open(&t, &o);
  *
  *   treaty_begin(t, "checkout", 30000, &tx);     now bound to this thread
  *   … SQL through <treaty/at.h>, calls of other services through

@@ -77,7 +77,6 @@ struct agent_view {
 	struct bytes problem;     /* that it reports about itself; or empty */
 	uint64_t problem_wall_ms; /* since when */
 	struct bytes application; /* if it reports one; may be cut */
-	bool hashed_keys; /* the problem is a Seata client's lock keys */
 };
 
 /* Returns false to end the walk. */

@@ -141,7 +141,6 @@ static void listener_agents(const void *self, agent_each_fn *each, void *ctx)
 					.problem = bytes_of(c->problem),
 					.application = bytes_of(c->application),
 					.problem_wall_ms = c->problem_wall_ms,
-					.hashed_keys = c->hashed_keys,
 					.connected_ms = c->up_ms,
 					.heard_ms = c->heard_ms };
 

@@ -33,7 +33,6 @@ struct connection {
 	char problem[PROBLEM_MAX]; /* as its last hello reported; "": none */
 	uint64_t problem_wall_ms;  /* since when it reports any */
 	char application[256];     /* set with the problem */
-	bool hashed_keys; /* the problem is a Seata client's lock keys */
 };
 
 struct listener_protocol {

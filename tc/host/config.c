@@ -117,7 +117,8 @@ static int on_pair(struct ini_state *st, const char *section, const char *name,
 			   buf_text(&where), section);
 		st->rc = E_INVALID;
 	} else if (!s) {
-		st->rc = unknown(st->error, buf_text(&where), name);
+		if (!setting_is_removed(bytes_of(name)))
+			st->rc = unknown(st->error, buf_text(&where), name);
 	} else if (st->seen[s - settings] && s->type != SET_WORDS) {
 		buf_printf(st->error,
 			   "%s: %s is given twice (or a line "
@@ -169,7 +170,7 @@ static bool goes_on(const char *line, const char *text)
 	while (isalnum((unsigned char)text[name.len]) ||
 	       text[name.len] == '_' || text[name.len] == '-')
 		name.len++;
-	return text > line && !setting_find(name);
+	return text > line && !setting_find(name) && !setting_is_removed(name);
 }
 
 /* The library finds sections and names; what stands behind them we read. */
@@ -373,7 +374,7 @@ static int set_flag(struct flags *f, struct bytes name, const char *value)
 		f->file = value;
 		return OK;
 	}
-	if (!f->c)
+	if (!f->c || setting_is_removed(name))
 		return OK;
 	if (is_flag(name, "port"))
 		return set_port(f, value);

@@ -38,10 +38,6 @@ const struct setting settings[] = {
 	  "Databases that both Seata clients and agents write, so that they share row\n"
 	  "locks. Each entry is jdbc:mysql://db/shop=RESOURCE, where RESOURCE is the\n"
 	  "agents' resource in `treaty agent show`." },
-	{ "seata_hashed_keys_lock_table", NULL, SET_YES_NO,
-	  AT(seata.hash_locks_table), 0, 1, false,
-	  "Lock the whole table when a Seata client sends a Java object's hash for a\n"
-	  "binary primary key. With no, two transactions can write one such row." },
 	{ "http_listen", NULL, SET_TEXT, AT(http_listen), 0, 0, false,
 	  "host:port of the HTTP API and the console, or \"off\". An address that other\n"
 	  "machines can reach requires http_tls_cert or http_behind_proxy." },
@@ -507,19 +503,28 @@ const struct setting settings[] = {
 /* clang-format on */
 const size_t n_settings = ARRAY_LEN(settings);
 
+static bool is_named(const char *s, struct bytes name)
+{
+	size_t k = 0;
+
+	if (strlen(s) != name.len)
+		return false;
+	while (k < name.len && (s[k] == (char)name.data[k] ||
+				(s[k] == '_' && name.data[k] == '-')))
+		k++;
+	return k == name.len;
+}
+
 const struct setting *setting_find(struct bytes name)
 {
-	for (size_t i = 0; i < n_settings; i++) {
-		const char *s = settings[i].name;
-		size_t n = strlen(s), k = 0;
-
-		if (n != name.len)
-			continue;
-		while (k < n && (s[k] == (char)name.data[k] ||
-				 (s[k] == '_' && name.data[k] == '-')))
-			k++;
-		if (k == n)
+	for (size_t i = 0; i < n_settings; i++)
+		if (is_named(settings[i].name, name))
 			return &settings[i];
-	}
 	return NULL;
+}
+
+bool setting_is_removed(struct bytes name)
+{
+	return is_named("saga_compare_starts", name) ||
+	       is_named("seata_hashed_keys_lock_table", name);
 }

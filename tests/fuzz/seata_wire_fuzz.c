@@ -50,7 +50,7 @@ static void offer(struct desk *d, uint64_t peer)
 static void give(struct desk *d, uint64_t peer, struct bytes body)
 {
 	const struct seata_rules rules = { KEYS_MAX, shared,
-					   BYTES("shop#group"), false };
+					   BYTES("shop#group") };
 	struct reader r = reader_of(body);
 	struct event e = { .type = EV_REQUEST };
 	const char *why = NULL;

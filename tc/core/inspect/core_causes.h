@@ -32,8 +32,8 @@ enum cause_kind {
 	CAUSE_BACKLOG,  /* subject: a target whose backlog is high */
 	CAUSE_ORPHANED, /* of branches without a transaction: core_orphaned() */
 	CAUSE_FAILING_AGENTS, /* they report a problem; subject: the application */
-	CAUSE_HASHED_KEYS, /* of Seata clients that send them; subject: likewise */
-	CAUSE_DRAIN,       /* it has paused a database: core_drains() */
+	CAUSE_HASHED_KEYS,    /* only in incidents that 0.9.0 has stored */
+	CAUSE_DRAIN,          /* it has paused a database: core_drains() */
 	CAUSE_KINDS,
 };
 

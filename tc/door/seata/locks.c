@@ -18,8 +18,7 @@ struct locked_table {
 struct lock_parser {
 	struct arena *arena;
 	struct bytes resource;
-	enum seata_key_style style; /* without the flag */
-	bool hash_locks_table;
+	enum seata_key_style style;
 	struct locked_table *tables;
 	struct locked_table *current; /* the table named last */
 	size_t n_tables;
@@ -216,7 +215,7 @@ static int add_current_key(struct lock_parser *l, struct bytes value)
 {
 	l->current->numeric_keys = l->current->numeric_keys && is_number(value);
 	/* The row's key is kept too: it tells why a rollback failed. */
-	l->current->exclusive |= l->hash_locks_table && is_hashed(value);
+	l->current->exclusive |= is_hashed(value);
 	return add_row(l, l->current, value);
 }
 
@@ -265,8 +264,7 @@ int seata_locks(struct arena *arena, struct bytes resource,
 	struct lock_parser l = {
 		.arena = arena,
 		.resource = resource,
-		.style = style & ~(unsigned)SEATA_HASH_LOCKS_TABLE,
-		.hash_locks_table = style & SEATA_HASH_LOCKS_TABLE,
+		.style = style,
 		.max = max,
 	};
 	const bool last_key_empty =
@@ -281,9 +279,9 @@ int seata_locks(struct arena *arena, struct bytes resource,
 	}
 	if (rc == OK && last_key_empty)
 		rc = add_ambiguous_key(&l, BYTES(""));
-	if (rc == OK && style != SEATA_OWN)
+	if (rc == OK)
 		rc = add_tables(&l, true, &n_exclusive);
-	if (rc == OK && style != SEATA_OWN)
+	if (rc == OK)
 		rc = add_tables(&l, false, &shared);
 	*out = (struct seata_keys){ l.keys, l.n, shared };
 	return rc;

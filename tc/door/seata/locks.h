@@ -18,7 +18,8 @@
  *    assumed to be numeric, so it contains no ';'.
  *  - Table names are case-insensitive.
  *  - Java clients before 2.6.0 send a binary key as its array's identity hash, such as
- *    "[B@49612baf", which differs at each read. Only a table lock protects such a row.
+ *    "[B@49612baf", which differs at each read. So such a key locks its table, and other
+ *    keys share that lock.
  *
  * Pure.
  */
@@ -29,9 +30,6 @@ enum seata_key_style {
 	SEATA_OWN,           /* only Seata clients write the database */
 	SEATA_COMMON,        /* agents write it too: see base/common_key.h */
 	SEATA_COMMON_FOLDED, /* likewise, and collations may equate letters */
-	/* A flag for any of them: a hashed key also locks its table, and other keys share
-	 * that lock. */
-	SEATA_HASH_LOCKS_TABLE = 4,
 };
 
 struct seata_keys {

@@ -308,28 +308,16 @@ static int check_limits(const struct client *c, struct request *rq,
 	return rc;
 }
 
-/* Warns once for each table. Unless the table is locked, the connection then has a
- * problem until it closes, which opens an incident. */
+/* Warns once for each table. */
 static void note_hashed_keys(struct client *c, const struct request *rq)
 {
 	const struct bytes table =
 		seata_hashed_table(rq->lock_keys, rq->n_lock_keys);
 	struct seata *d = c->door;
-	struct connection *conn = &c->conn;
 	uint64_t id;
 
 	if (table.len == 0)
 		return;
-	if (!d->config.hash_locks_table && !conn->hashed_keys) {
-		conn->hashed_keys = true;
-		conn->problem_wall_ms = listener_wall(&d->base);
-		(void)snprintf(conn->application, sizeof conn->application,
-			       "%s", c->application);
-		(void)snprintf(
-			conn->problem, sizeof conn->problem,
-			"table %.*s has a binary primary key, which this Seata client sends as a Java object's hash, so two transactions can write one row; set seata_hashed_keys_lock_table = yes, or change the key's type",
-			(int)table.len, (const char *)table.data);
-	}
 	id = hash_bytes(hash_bytes(0, rq->resource), table);
 	for (size_t i = 0; i < d->n_hashed_tables; i++)
 		if (d->hashed_tables[i] == id)
@@ -342,9 +330,7 @@ static void note_hashed_keys(struct client *c, const struct request *rq)
 		LOG_B("xid", rq->xid), LOG_S("application", c->application),
 		LOG_B("resource", rq->resource), LOG_B("table", table),
 		LOG_S("effect",
-		      d->config.hash_locks_table
-			      ? "the whole table is locked, and the client's rollbacks there fail; change the primary key's type"
-			      : "two transactions can write one row; set seata_hashed_keys_lock_table = yes, or change the primary key's type"));
+		      "the whole table is locked, and the client's rollbacks there fail; change the primary key's type"));
 }
 
 void client_request_submit(struct client *c, const struct reply_slot *slot,
@@ -354,8 +340,7 @@ void client_request_submit(struct client *c, const struct reply_slot *slot,
 	const size_t *max = d->config.lock_keys_max;
 	const struct seata_rules rules = { max ? *max : SIZE_MAX,
 					   d->config.databases,
-					   bytes_of(c->saga),
-					   d->config.hash_locks_table };
+					   bytes_of(c->saga) };
 	struct event ev = { .type = EV_REQUEST };
 	const char *why = "";
 	struct client_request *pending = NULL;

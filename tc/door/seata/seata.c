@@ -174,7 +174,6 @@ static int seata_new(struct seata **out, const struct mem *mem,
 void seata_config_default(struct seata_config *config)
 {
 	*config = (struct seata_config){
-		.hash_locks_table = true,
 		.connections_max = 10000,
 		.frame_max = 8 << 20,
 		.output_max = 16 << 20,

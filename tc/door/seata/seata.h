@@ -36,7 +36,6 @@ struct seata_config {
 	const size_t *lock_keys_max; /* per branch; NULL: unlimited */
 	/* Databases that agents also write (shared.h), or NULL. */
 	const char *databases;
-	bool hash_locks_table; /* locks.h */
 	bool auth_required;
 	bool allow_unauthenticated;
 };

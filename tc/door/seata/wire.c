@@ -62,8 +62,6 @@ static int translate_lock_keys(struct request *out, const struct seata_msg *m,
 
 	if (rc != OK || m->mode != MODE_AT)
 		return rc;
-	if (rules->hash_locks_table)
-		style |= SEATA_HASH_LOCKS_TABLE;
 	rc = seata_locks(arena, shared.len ? shared : out->resource, style,
 			 m->lock_keys, rules->lock_keys_max, &keys);
 	out->lock_keys = keys.keys;

@@ -34,7 +34,6 @@ struct seata_rules {
 	const char *shared; /* tc/door/seata/shared.h; NULL: none */
 	/* The resource of the engines that can resume this client's sagas. */
 	struct bytes saga;
-	bool hash_locks_table; /* locks.h */
 };
 
 /* Fills *out except for .peer and .id, with data borrowed from `m` or in the arena.

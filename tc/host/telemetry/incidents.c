@@ -253,8 +253,7 @@ static bool count_failing_agent(void *ctx, const struct agent_view *agent)
 	struct incidents *all = ctx;
 	const struct core *core = all->port->core(all->port->ctx);
 	struct cause_view v = {
-		.kind = agent->hashed_keys ? CAUSE_HASHED_KEYS
-					   : CAUSE_FAILING_AGENTS,
+		.kind = CAUSE_FAILING_AGENTS,
 		.name = agent->application,
 		.error = agent->problem,
 		.since_wall_ms = agent->problem_wall_ms,
@@ -264,9 +263,8 @@ static bool count_failing_agent(void *ctx, const struct agent_view *agent)
 	if (agent->problem.len == 0)
 		return true;
 	v.id = core_cause_id(core, v.kind, v.name);
-	v.young = !agent->hashed_keys &&
-		  incidents_wall_ms(all) <
-			  v.since_wall_ms + core_late_after_ms(core);
+	v.young = incidents_wall_ms(all) <
+		  v.since_wall_ms + core_late_after_ms(core);
 	count_cause(all, &v);
 	return true;
 }

@@ -61,31 +61,23 @@ def failed_rollbacks_name_the_cause(tc: Treatyd, peer: Peer) -> None:
         check("another cause", "changed outside Treaty" in error, error)
 
 
-def without_table_locks(data: str) -> None:
-    tc, peer = start(data, "--seata-hashed-keys-lock-table=no")
+def each_table_is_logged_once(data: str) -> None:
+    tc, peer = start(data)
     for lookalike in "ann@49612baf", "x[B@1", "[B@", "[B@123456789", "[B@12z":
         peer.register(peer.begin(), OWN, "names:" + lookalike)
     check_equal("other keys", warnings(tc), [])
-    check("nothing more is locked", not conflict(tc, peer, OWN, "coupon:[B@49612baf", "coupon:[B@1b57bff9"))
+    conflict(tc, peer, OWN, "coupon:[B@49612baf", "coupon:[B@1b57bff9")
     peer.register(peer.begin(), OWN, "names:z;line:7_[B@f")
-    check_equal(
-        "one warning for each table", [line.split("table=")[1].split()[0] for line in warnings(tc)], ["coupon", "line"]
-    )
-    until("an incident opens", lambda: tc.api("incidents")["incidents"])
-    [incident] = tc.api("incidents")["incidents"]
-    check_equal("its cause", incident["cause"], "hashed_lock_keys")
-    shown = tc.cli("incidents")
-    check(
-        "the advice", all(part in shown for part in ("(shop)", "table coupon", "seata_hashed_keys_lock_table")), shown
-    )
-    failed_rollbacks_name_the_cause(tc, peer)
+    check_equal("the tables", [line.split("table=")[1].split()[0] for line in warnings(tc)], ["coupon", "line"])
     peer.close()
-    until("it ends with the client", lambda: tc.api("incidents")["resolved"])
     tc.kill()
 
 
-def by_default(data: str) -> None:
-    tc, peer = start(data)
+def the_table_is_locked(data: str) -> None:
+    """Also with the lines of the treaty.conf that 0.9.0 installs."""
+    kept = Path(data + ".conf")
+    kept.write_text("seata_hashed_keys_lock_table = no\nsaga_compare_starts = yes\n")
+    tc, peer = start(data, f"--config={kept}", "--seata-hashed-keys-lock-table=no")
     for resource in OWN, SHARED:
         for first, second, expected in (
             ("coupon:[B@49612baf", "coupon:[B@1b57bff9", True),
@@ -96,14 +88,13 @@ def by_default(data: str) -> None:
             ("names:a;coupon:[B@1,[B@2", "names:b", False),
         ):
             check_equal(f"{second} beside {first}", conflict(tc, peer, resource, first, second), expected)
-    check("it still warns", all("whole table" in line for line in warnings(tc)) and warnings(tc))
-    check("the client has no problem", "binary primary key" not in tc.cli("agent", "list", "--json"))
+    check("it warns", all("whole table" in line for line in warnings(tc)) and warnings(tc))
     failed_rollbacks_name_the_cause(tc, peer)
     peer.close()
     tc.kill()
 
 
 with tempfile.TemporaryDirectory(prefix="treaty-seata-") as folder:
-    for case in select_cases((without_table_locks, by_default), sys.argv[2:]):
+    for case in select_cases((each_table_is_logged_once, the_table_is_locked), sys.argv[2:]):
         case(f"{folder}/{case.__name__}")
 print("passed")

@@ -473,52 +473,36 @@ def ended_by_hand(a: Service, tc: Coordinator, db: Database, start: Callable[[],
     successor.kill()
 
 
-def binary_key(classes: str, db: Database, hashes: bool) -> None:
+def binary_key(classes: str, db: Database) -> None:
     """JPA's UUID on MySQL. Clients before 2.6.0 send the hash of a byte array as its lock key."""
     kind, key, other = (
         ("BYTEA", "'\\x0a0b'", "'\\x0c0d'") if db.kind == "postgresql" else ("BINARY(2)", "x'0a0b'", "x'0c0d'")
     )
     db.ask(f"CREATE TABLE coupon (id {kind} PRIMARY KEY, uses INT); INSERT INTO coupon VALUES ({key}, 0), ({other}, 7)")
     use = "at UPDATE coupon SET uses = uses + 1 WHERE uses < 7"
-    for locks_table in False, True:
-        with tempfile.TemporaryDirectory(prefix="treaty-seata-") as place:
-            flags = [] if locks_table else ["--seata-hashed-keys-lock-table=no"]
-            tc = Coordinator(place, "jdbc:mysql://another/database", *flags)
-            a, b = shop(classes, tc, db), shop(classes, tc, db)
-            for service in a, b:
-                service.do("begin 600000")
-            a.do(use)
-            unsafe = hashes and not locks_table
-            check_equal("a second writer of the row", b.say(use).startswith("ok"), unsafe)
-            for service in a, b:
-                service.do("commit")
-            time.sleep(3)  # two scans
-            check_equal(
-                "incidents", [i["cause"] for i in tc.api("incidents")["incidents"]], ["hashed_lock_keys"] * unsafe
-            )
-            if locks_table:
-                before = db.ask("SELECT uses FROM coupon ORDER BY id")
-                xid = a.do("begin 600000")
-                a.do(use)
-                a.say("rollback")
-                tx = tc.api("transactions/" + xid)
-                check_equal("the cause", "binary primary key of table coupon" in tx["last_error"], True)
-                tc.cli(
-                    "tx",
-                    "resolve",
-                    xid,
-                    tx["branches"][0]["id"],
-                    "--use-undo",
-                    "--undo",
-                    db.dsn,
-                    "--reason",
-                    "binary key",
-                    "--yes",
-                )
-                until("the repair", lambda: tc.status(xid) == "Rollbacked")  # noqa: B023
-                check_equal("the repair", db.ask("SELECT uses FROM coupon ORDER BY id"), before)
-            for process in a, b, tc:
-                process.kill()
+    with tempfile.TemporaryDirectory(prefix="treaty-seata-") as place:
+        tc = Coordinator(place, "jdbc:mysql://another/database")
+        a, b = shop(classes, tc, db), shop(classes, tc, db)
+        for service in a, b:
+            service.do("begin 600000")
+        a.do(use)
+        check_equal("a second writer of the row", b.say(use).startswith("ok"), False)
+        for service in a, b:
+            service.do("commit")
+        time.sleep(3)  # two scans
+        check_equal("incidents", tc.api("incidents")["incidents"], [])
+        before = db.ask("SELECT uses FROM coupon ORDER BY id")
+        xid = a.do("begin 600000")
+        a.do(use)
+        a.say("rollback")
+        tx = tc.api("transactions/" + xid)
+        check_equal("the cause", "binary primary key of table coupon" in tx["last_error"], True)
+        branch = tx["branches"][0]["id"]
+        tc.cli("tx", "resolve", xid, branch, "--use-undo", "--undo", db.dsn, "--reason", "binary key", "--yes")
+        until("the repair", lambda: tc.status(xid) == "Rollbacked")
+        check_equal("the repair", db.ask("SELECT uses FROM coupon ORDER BY id"), before)
+        for process in a, b, tc:
+            process.kill()
 
 
 def exclude(one: Service, its: str, other: Service, others: str) -> None:
@@ -677,7 +661,7 @@ def play(client: tuple[str, str, str], kind: str, dsn: str) -> None:
         until("no undo record is left", lambda: db.ask("SELECT count(*) FROM undo_log") == "0")
         b.kill()
         ended_by_hand(a, tc, db, start)
-        binary_key(classes, db, hashes=client[1].startswith("1."))
+        binary_key(classes, db)
         no_heartbeat(classes, tc, db)
         with_key(classes, tc, db)
         if kind == "postgresql":

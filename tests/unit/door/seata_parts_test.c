@@ -148,15 +148,26 @@ static bool has(const struct rows *r, struct bytes key)
 	return false;
 }
 
+static bool locks_conflict(const struct seata_keys *a,
+			   const struct seata_keys *b)
+{
+	for (size_t i = 0; i < a->n; i++)
+		for (size_t k = 0; k < b->n; k++)
+			if ((i < a->n - a->n_shared ||
+			     k < b->n - b->n_shared) &&
+			    bytes_equal(a->keys[i], b->keys[k]))
+				return true;
+	return false;
+}
+
 static bool meet(const char *a, const char *b)
 {
 	struct rows ra, rb;
-	bool met = false;
+	bool met;
 
 	assert_int_equal(read_rows(&ra, a, 1000), OK);
 	assert_int_equal(read_rows(&rb, b, 1000), OK);
-	for (size_t i = 0; i < ra.k.n && !met; i++)
-		met = has(&rb, ra.k.keys[i]);
+	met = locks_conflict(&ra.k, &rb.k);
 	arena_fini(&ra.arena);
 	arena_fini(&rb.arena);
 	return met;
@@ -177,7 +188,8 @@ static void test_each_row_is_a_key(void **state)
 	lock_key_begin(&key, BYTES("db"), BYTES("items"));
 	lock_key_value(&key, BYTES("a b"));
 	assert_true(has(&r, buf_bytes(&key)));
-	assert_int_equal(r.k.n, 4);
+	assert_int_equal(r.k.n - r.k.n_shared, 4);
+	assert_int_equal(r.k.n_shared, 2);
 	buf_fini(&key);
 	arena_fini(&r.arena);
 	assert_int_equal(read_rows(&r, "", 1000), OK);
@@ -220,18 +232,6 @@ static void spell_key(char *out, unsigned n)
 	for (; n > 0; n = (n - 1) / 5)
 		*out++ = "a1,;:"[(n - 1) % 5];
 	*out = '\0';
-}
-
-static bool locks_conflict(const struct seata_keys *a,
-			   const struct seata_keys *b)
-{
-	for (size_t i = 0; i < a->n; i++)
-		for (size_t k = 0; k < b->n; k++)
-			if ((i < a->n - a->n_shared ||
-			     k < b->n - b->n_shared) &&
-			    bytes_equal(a->keys[i], b->keys[k]))
-				return true;
-	return false;
 }
 
 /* Writes the row's key (K) and another (O) in every position, unescaped as clients do. */
@@ -293,9 +293,9 @@ static void test_a_text_without_rows_or_with_too_many_is_refused(void **state)
 	(void)state;
 	assert_int_equal(read_rows(&r, "12", 10), E_INVALID);
 	arena_fini(&r.arena);
-	assert_int_equal(read_rows(&r, "t:1,2,3", 3), OK);
+	assert_int_equal(read_rows(&r, "t:1,2,3", 4), OK);
 	arena_fini(&r.arena);
-	assert_int_equal(read_rows(&r, "t:1,2,3,4", 3), E_LIMIT);
+	assert_int_equal(read_rows(&r, "t:1,2,3,4", 4), E_LIMIT);
 	arena_fini(&r.arena);
 	buf_init(&b, &mem_heap);
 	for (int i = 0; i < 300; i++)

@@ -14,7 +14,7 @@
 
 struct logins;
 
-/* Copies the DSN. Its connections get the level. NULL without memory. */
+/* Copies the DSN. NULL without memory. */
 struct logins *logins_new(const char *dsn);
 void logins_free(struct logins *l);
 

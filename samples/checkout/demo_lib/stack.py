@@ -380,7 +380,7 @@ class Stack:
         print(f"  {'agents':<16} {self.agents}")
         print("Try in another terminal:\n"
               f"  export TREATY_DATA_DIR={self.dir}/{treatyd} "
-              f"PATH={os.path.join(self.build, 'tc/cli')}:$PATH\n"
+              f"PATH={os.path.join(self.build, 'bin')}:$PATH\n"
               "  treaty tx list --hung\n"
               f"  curl -s {self.url['order']}/checkout -d '"
               '{"token":"mine","user":"u1","item":"book","quantity":2}'

@@ -100,10 +100,9 @@ def the_extension_fails_a_block_that_swallows_a_conflict_after_a_row(s: Service,
 @pooled_case
 def the_extension_is_switched_between_two_local_transactions(s: Service, hook: str) -> None:
     with extension(s):
-        hooked: set[str] = set()
-        for is_on in True, False, True:
+
+        def lock_three(is_on: bool) -> set[str]:
             switch(s, is_on)
-            # A pool has two connections, so it must reuse one.
             items, xid, log = sorted(new_item(s, hook) for _ in range(3)), s.tc.begin(), Log(s)
             s.run(
                 *(sql(hook, local, lock(item)) for item, local in zip(items, ("auto", "commit", "auto"), strict=True)),
@@ -113,5 +112,14 @@ def the_extension_is_switched_between_two_local_transactions(s: Service, hook: s
             same(s.tc.decide(xid, "rollback"), "Rollbacked")
             readers = log.pids("FOR UPDATE")
             same(log.pids(PROBE), set() if is_on else readers)
-            assert readers and (is_on or s.way == "pgbouncer" or readers & hooked), (readers, hooked)
-            hooked = readers
+            assert readers
+            return readers
+
+        # A pool may give each round another connection, as Hikari does for each thread.
+        hooked = lock_three(True)
+        for _ in range(20):
+            is_reused = hooked & lock_three(False) or s.way == "pgbouncer"
+            hooked |= lock_three(True)
+            if is_reused:
+                return
+        raise AssertionError(f"no connection has served both ways; the hooked ones are {hooked}")

@@ -183,7 +183,7 @@ def a_callee_refuses_a_listener_unless_it_is_listed(bank: Bank) -> None:
 def each_safeguard_can_be_turned_off(bank: Bank) -> None:
     bank.expect("retry", 200, [80, 110])
     bank.expect("feign?to=credit-any&fails=true", 500, UNTOUCHED, "lost its transaction's context")
-    bank.expect("hot/annotated?conflicts=1", 200, MOVED, "1 fallbacks, 1 failures")
+    bank.expect("hot/annotated?conflicts=1", 200, DEBITED, "1 fallbacks, 1 failures")
     bank.expect("callable", 500, DEBITED)
     bank.expect("transfer?to=credit-handled", 200, DEBITED)
     bank.expect("rollback-inner", 200, DEBITED)

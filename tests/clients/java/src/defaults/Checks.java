@@ -494,9 +494,10 @@ final class Checks {
             fails(SQLException.class, () -> lax.update("INSERT INTO items (id) VALUES (?)", prefix + "a"));
             if (postgres) {
                 refused(() -> lax.execute("SELECT put('" + prefix + "b')"));
-                refused(() -> work.global(() -> copy(lax, true)));
+                refused(() -> work.global(() -> copy(lax, true, "wait")));
+                refused(() -> work.global(() -> copy(lax, false, "wait")));
                 declined(() -> {
-                    copy(lax, false);
+                    copy(lax, false, "undecided");
                     same(stored.get(), List.of(prefix + "copied"));
                 });
             }
@@ -505,9 +506,14 @@ final class Checks {
     }
 
     /** Writes through the driver's own connection. */
-    private void copy(JdbcTemplate hooked, boolean autocommit) throws Exception {
+    private void copy(JdbcTemplate hooked, boolean autocommit, String reads) throws Exception {
         try (Connection connection = hooked.getDataSource().getConnection()) {
             connection.setAutoCommit(autocommit);
+            if (reads.equals("undecided")) {
+                try (var statement = connection.createStatement()) {
+                    statement.execute("SET LOCAL treaty.reads = 'undecided'");
+                }
+            }
             connection.unwrap(PGConnection.class).getCopyAPI()
                     .copyIn("COPY items (id) FROM STDIN", new StringReader(prefix + "copied\n"));
             connection.setAutoCommit(true);

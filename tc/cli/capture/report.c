@@ -13,10 +13,8 @@ enum { XID, ROWS, IDLE_MS };
 #define HOLDERS_SHOWN 20
 
 #define PROBLEMS "SELECT * FROM treaty_at.problems()"
-#define AND_OUTDATED(fatal, consequence)                                       \
-	" UNION ALL SELECT " fatal                                             \
-	", 'the functions of capture are older than this program" consequence  \
-	"', 'run \"treaty at install\" again, which is safe under load'"
+#define OUTDATED                                                               \
+	"SELECT false, 'the functions of capture are older than this program', 'run \"treaty at install\" again, which is safe under load'"
 
 /* The first version of the functions with treaty_at.agent_problems(). */
 #define NO_AGENT_VERSION 4
@@ -53,15 +51,6 @@ static int read_native(struct capture_report *r, struct db *db,
 	return rc;
 }
 
-static const char *problems_query(const struct capture_state *state)
-{
-	if (capture_is_too_old(state->version))
-		return PROBLEMS AND_OUTDATED(
-			"true", ", so its clients refuse the database");
-	return capture_is_outdated(state) ? PROBLEMS AND_OUTDATED("false", "")
-					  : PROBLEMS;
-}
-
 int capture_report_read(struct capture_report *out, struct db *db,
 			struct arena *arena)
 {
@@ -81,8 +70,13 @@ int capture_report_read(struct capture_report *out, struct db *db,
 		" WHERE treatment NOT IN ('internal', 'undo log') OR problem IS NOT NULL",
 		NULL, arena, &r.tables);
 	if (rc == OK)
-		rc = capture_query(db, problems_query(&r.state), NULL, arena,
-				   &r.problems);
+		rc = capture_query(
+			db,
+			capture_is_outdated(&r.state) &&
+					!capture_is_too_old(r.state.version)
+				? PROBLEMS " UNION ALL " OUTDATED
+				: PROBLEMS,
+			NULL, arena, &r.problems);
 	if (rc == OK)
 		rc = capture_query(db, "SELECT * FROM treaty_at.holders()",
 				   NULL, arena, &r.holders);
@@ -214,6 +208,11 @@ int capture_report_verdicts(const struct capture_report *r,
 		rc = add_missing(
 			out, arena, bytes_of(r->state.refusal),
 			BYTES("if this role only connects directly, grant it nothing, and start \"treaty agent\""));
+	if (rc == OK && capture_is_too_old(r->state.version))
+		rc = add_missing(
+			out, arena,
+			BYTES("the functions of capture are older than 0.9.0, so its clients refuse the database"),
+			BYTES("run \"treaty at install\" again, which is safe under load"));
 	for (size_t i = 0; rc == OK && i < r->problems.n_rows; i++)
 		if (is_fatal(r, i))
 			rc = add_missing(

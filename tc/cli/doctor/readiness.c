@@ -31,7 +31,8 @@ static void check_tables(struct exam *e)
 	struct check_report r = { 0 };
 	size_t n_limited = 0;
 
-	capture.has_agent = true; /* no_agent reports that */
+	capture.has_agent = true;                /* no_agent reports that */
+	capture.state.version = CAPTURE_VERSION; /* and capture_version that */
 	if (!exam_succeeded(
 		    e, DOCTOR_TABLES,
 		    capture.in_use

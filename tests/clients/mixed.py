@@ -49,7 +49,7 @@ def a_thrown_decline_reaches_the_caller(caller: Service, callee: Service) -> Non
 def an_unjoined_read_is_refused(caller: Service, callee: Service) -> None:
     for wrap, books in (catch, {}), (outside, {"ordered": 1}):
         order = Order(caller)
-        same(outcome(caller, order, catch(call(to(callee, "/public/run"), wrap(order.read()))))[0], books)
+        same(outcome(caller, order, call(to(callee, "/public/run"), wrap(order.read())))[0], books)
 
 
 def a_participants_call_may_only_read(caller: Service, callee: Service) -> None:

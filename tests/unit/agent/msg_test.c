@@ -409,6 +409,7 @@ static void test_a_coordinator_before_0_9_0_is_refused(void **state)
 	struct treaty_msg *m = NULL;
 	struct treaty_tx *tx;
 	struct rig r;
+	int rc;
 
 	(void)state;
 	rig_start(&r);
@@ -419,7 +420,10 @@ static void test_a_coordinator_before_0_9_0_is_refused(void **state)
 	while (treaty_msg_prepare(r.t, &o, &m) != TREATY_E_VERSION)
 		;
 	assert_says("treatyd is older than 0.9.0; upgrade it first");
-	assert_int_equal(treaty_begin(r.t, "a", 0, &tx), TREATY_E_VERSION);
+	/* The pause before the next connection may outlast the rig's timeout. */
+	while ((rc = treaty_begin(r.t, "a", 0, &tx)) == TREATY_E_TIMEOUT)
+		;
+	assert_int_equal(rc, TREATY_E_VERSION);
 	assert_says("treatyd is older than 0.9.0; upgrade it first");
 	rig_stop(&r);
 	assert_int_equal(fake_seen(&r.fake, MSG_BEGIN), 0);

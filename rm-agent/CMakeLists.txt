@@ -2,6 +2,8 @@
 treaty_folder(treaty_agent LIBS treaty_sqlparse treaty_undo treaty_wire treaty_base
               treaty_net treaty_myclient PkgConfig::PQ PkgConfig::SQLITE
               PkgConfig::SODIUM Threads::Threads)
+# Cleanups then also run for an exception or a cancellation; see base/os/library_call.h.
+target_compile_options(treaty_agent PRIVATE -fexceptions)
 target_compile_definitions(treaty_agent PRIVATE TREATY_VERSION="${PROJECT_VERSION}")
 
 # The scripts of the Redis barrier are installed, and compiled in as byte arrays.

@@ -86,6 +86,7 @@ void task_take_back(struct treaty *t, struct task *k)
 int agent_answer(const struct agent_command *command,
 		 const struct agent_result *result)
 {
+	LIBRARY_CALL;
 	struct task *k = task_of(command);
 	struct treaty *t = k->t;
 	bool closed, open;

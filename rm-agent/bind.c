@@ -5,6 +5,8 @@
  * handle. It nearly always has one member.
  */
 
+#define NO_THREAD UINT64_MAX /* see bound_suspend() */
+
 static _Atomic uint64_t threads;
 static _Thread_local uint64_t number;
 static _Thread_local struct treaty_tx *bound;
@@ -53,6 +55,36 @@ struct treaty_tx *bound_find(const struct treaty *t)
 	struct treaty_tx *tx = bound_object(t);
 
 	return tx && !tx->is_mark ? tx : NULL;
+}
+
+struct treaty_tx *bound_any(void)
+{
+	struct treaty_tx *tx = bound;
+
+	while (tx && tx->is_mark)
+		tx = tx->next;
+	return tx;
+}
+
+struct treaty_tx *bound_suspend(void)
+{
+	struct treaty_tx *first = bound;
+
+	for (struct treaty_tx *tx = first; tx; tx = tx->next)
+		atomic_store(&tx->bound, NO_THREAD);
+	if (first)
+		set_bound(NULL);
+	return first;
+}
+
+void bound_resume(struct treaty_tx *suspended)
+{
+	if (!suspended)
+		return;
+	thread_ends(bound); /* what was bound meanwhile, and left */
+	for (struct treaty_tx *tx = suspended; tx; tx = tx->next)
+		atomic_store(&tx->bound, thread_number());
+	set_bound(suspended);
 }
 
 static void take_off(struct treaty_tx *tx)
@@ -108,6 +140,17 @@ void unbind_now(struct treaty_tx *tx)
 	tx->outer = NULL;
 	if (outer && atomic_load(&outer->bound) == 0)
 		put_on(outer);
+}
+
+void unbind_above(const struct treaty_tx *tx)
+{
+	struct treaty_tx *top = bound_object(tx->t);
+	const struct treaty_tx *below = top;
+
+	while (below && below != tx)
+		below = below->outer;
+	for (; below && top && top != tx; top = bound_object(tx->t))
+		unbind_now(top);
 }
 
 void unbind_for_good(struct treaty_tx *tx)

@@ -3,6 +3,7 @@
 #include "base/conf/compat.h"
 #include "base/hash.h"
 #include "base/log.h"
+#include "base/myclient/myclient.h"
 #include "rm-agent/options.h"
 #include "rm-agent/task.h"
 
@@ -53,6 +54,7 @@ static void set_up_process(void)
 {
 	if (!log_chosen)
 		log_set_level(LOG_LEVEL_WARN);
+	myclient_init();
 	(void)pthread_atfork(before_fork, after_fork_in_parent,
 			     after_fork_in_child);
 }
@@ -103,6 +105,7 @@ int handle_enter(struct treaty *t)
 		return agent_fail(
 			E_CLOSED,
 			"the handle is closed; do not use it after treaty_close()");
+	library_enter();
 	return OK;
 }
 
@@ -114,6 +117,12 @@ void handle_leave(struct treaty *t)
 	if (t->state != HANDLE_OPEN)
 		(void)pthread_cond_broadcast(&t->changed);
 	handle_unlock(t);
+	library_leave();
+}
+
+void handle_leave_on_exit(struct treaty *const *t)
+{
+	handle_leave(*t);
 }
 
 void callback_enter(void)
@@ -333,6 +342,7 @@ static int new_handle(struct treaty **out)
 
 int treaty_open(struct treaty **out, const struct treaty_options *options)
 {
+	LIBRARY_CALL;
 	const char *refusal = compat_refusal();
 	const char *outside = getenv("TREATY_OUTSIDE");
 	struct treaty_options o;
@@ -438,6 +448,7 @@ static int shut(struct treaty *t)
 
 int treaty_close(struct treaty *t)
 {
+	LIBRARY_CALL;
 	int rc = OK;
 
 	if (!t)
@@ -484,8 +495,12 @@ static void (*user_log)(void *ctx, const char *line, size_t len);
 
 static void to_user(void *ctx, struct bytes line)
 {
+	LIBRARY_CALL;
+	APPLICATION_CALLBACK("the function of treaty_set_log()");
+
 	logging = true;
 	user_log(ctx, (const char *)line.data, line.len);
+	APPLICATION_RETURNED;
 	logging = false;
 }
 

@@ -11,12 +11,14 @@
  *    never held while a callback of the program or a mode runs, nor while
  *    anything waits for the network.
  *  - A call of the public interface is between handle_enter() and
- *    handle_leave(); as long as one is inside, nothing is freed.
+ *    handle_leave(), on one thread; as long as one is inside, nothing is freed, and
+ *    the thread cannot be cancelled.
  *  - struct treaty itself is never freed, so that a use after the close is an
  *    error code and not a crash. It is small, the rest hangs on .agent.
  */
 
 #include "base/os/clock.h"
+#include "base/os/library_call.h"
 #include "base/trace_context.h"
 #include "rm-agent/agent.h"
 #include "rm-agent/key.h"
@@ -103,6 +105,8 @@ struct treaty {
  * fork), E_CLOSED; with a text. The lock is not held. */
 MUST_CHECK int handle_enter(struct treaty *t);
 void handle_leave(struct treaty *t);
+/* For ON_EXIT. */
+void handle_leave_on_exit(struct treaty *const *t);
 void handle_lock(struct treaty *t);
 void handle_unlock(struct treaty *t);
 

@@ -36,8 +36,10 @@ int hooks_run(struct treaty *t, const struct treaty_hook_event *event)
 	handle_unlock(t);
 	callback_enter();
 	for (size_t i = 0; i < n; i++) {
-		int got = hooks[i].call(hooks[i].ctx, event);
+		APPLICATION_CALLBACK("a hook");
+		const int got = hooks[i].call(hooks[i].ctx, event);
 
+		APPLICATION_RETURNED;
 		if (rc == OK && got < 0)
 			rc = got;
 	}

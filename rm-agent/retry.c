@@ -2,6 +2,7 @@
 
 #include "base/backoff.h"
 #include "base/hash.h"
+#include "base/log.h"
 #include "rm-agent/call.h"
 #include "rm-agent/calls/scope.h"
 #include "rm-agent/pending.h"
@@ -22,6 +23,7 @@ struct attempt {
 	struct treaty_tx *tx;
 	uint64_t deadline_ms;
 	int rc;
+	bool has_returned; /* its function */
 	bool has_conflict;
 	char why[1024];
 };
@@ -99,6 +101,7 @@ static int commit_attempt(struct treaty_tx *tx)
 /* Returns true if the work may run again. */
 static bool end_attempt(struct attempt *a, int rc, bool is_last)
 {
+	LIBRARY_CALL;
 	struct treaty_tx *tx = a->tx;
 	/* The undo may need that local transaction's rows, so nothing waits for it. */
 	const bool is_open = pending_is_open(tx->pending) || tx->open > 0;
@@ -117,6 +120,12 @@ static bool end_attempt(struct attempt *a, int rc, bool is_last)
 	tx->no_wait = is_open;
 	if (tx->state == TX_ACTIVE)
 		(void)treaty_rollback(tx, a->why);
+	if (tx->scope->has_stray_write) {
+		(void)agent_fail(E_DIRTY, "%s", tx->scope->why);
+		keep_failure(a, E_DIRTY);
+		a->rc = E_DIRTY;
+		return false;
+	}
 	if (a->has_conflict && is_open) {
 		(void)agent_fail(
 			a->rc,
@@ -156,16 +165,35 @@ static void back_off(struct treaty *t, uint64_t *pause_ms)
 	clock_sleep_ms(*pause_ms - jitter);
 }
 
+/* ---- running the function ---- */
+
+#define UNWOUND                                                                \
+	"an exception or the cancellation of its thread ended the function of treaty_retry()"
+
+struct joined {
+	struct treaty_tx *tx;
+	bool was_lent, has_returned;
+};
+
+static void leave_joined(const struct joined *j)
+{
+	j->tx->is_lent = j->was_lent;
+	if (j->has_returned)
+		return;
+	unbind_above(j->tx);
+	scope_lose(j->tx->scope, UNWOUND);
+}
+
 /* Its writes cannot be undone alone, so after a failure the whole must not succeed. */
 static int run_joined(struct treaty_tx *tx,
 		      int (*work)(struct treaty_tx *tx, void *ctx), void *ctx)
 {
-	const bool was_lent = tx->is_lent;
+	struct joined j ON_EXIT(leave_joined) = { tx, tx->is_lent, false };
 	int rc;
 
 	tx->is_lent = true;
 	rc = work(tx, ctx);
-	tx->is_lent = was_lent;
+	j.has_returned = true;
 	if (rc == E_CONFLICT || rc == E_DEADLOCK)
 		scope_conflict(tx->scope, 0, treaty_last_error());
 	else if (rc != OK)
@@ -173,6 +201,40 @@ static int run_joined(struct treaty_tx *tx,
 			tx->scope,
 			"the function of a joined treaty_retry() has failed");
 	return rc;
+}
+
+static void release_attempt(struct attempt *const *attempt)
+{
+	struct attempt *a = *attempt;
+	LIBRARY_CALL;
+
+	if (!a->has_returned) {
+		unbind_above(a->tx);
+		(void)end_attempt(a, agent_fail(E_ROLLED_BACK, UNWOUND), true);
+		/* No code can be returned, so only the log can say it. */
+		if (a->rc == E_DIRTY || a->rc == E_UNKNOWN)
+			LOG_ERROR(
+				"a transaction that an exception has ended may have left changes",
+				LOG_S("xid", a->tx->xid),
+				LOG_S("error", a->why));
+	}
+	a->tx->is_lent = false;
+	(void)treaty_release(a->tx);
+}
+
+/* Releases the attempt's transaction, however `work` ends. Returns as end_attempt(). */
+static bool run_attempt(struct attempt *a,
+			int (*work)(struct treaty_tx *tx, void *ctx), void *ctx,
+			bool is_last)
+{
+	struct attempt *const running ON_EXIT(release_attempt) = a;
+	int rc;
+
+	a->tx->scope->watches = a->tx->is_lent = true;
+	agent_error_clear();
+	rc = work(a->tx, ctx);
+	a->has_returned = true;
+	return end_attempt(a, rc, is_last);
 }
 
 int treaty_retry(struct treaty *t, const struct treaty_begin_options *options,
@@ -192,7 +254,6 @@ int treaty_retry(struct treaty *t, const struct treaty_begin_options *options,
 		return run_joined(outer, work, ctx);
 	for (unsigned left = attempts ? attempts : DEFAULT_ATTEMPTS;; left--) {
 		struct attempt a = { 0 };
-		bool repeats;
 		int rc = treaty_begin_with(t, options, &a.tx);
 
 		if (rc != OK)
@@ -206,12 +267,7 @@ int treaty_retry(struct treaty *t, const struct treaty_begin_options *options,
 			(options->size >= timeout_end && options->timeout_ms
 				 ? options->timeout_ms
 				 : DEFAULT_TIMEOUT_MS);
-		a.tx->scope->watches = a.tx->is_lent = true;
-		agent_error_clear();
-		repeats = end_attempt(&a, work(a.tx, ctx), left == 1);
-		a.tx->is_lent = false;
-		(void)treaty_release(a.tx);
-		if (!repeats)
+		if (!run_attempt(&a, work, ctx, left == 1))
 			return a.rc == OK ? OK : agent_fail(a.rc, "%s", a.why);
 		back_off(t, &pause_ms);
 	}

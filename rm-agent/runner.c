@@ -3,6 +3,7 @@
 #include "base/log.h"
 #include "rm-agent/handle.h"
 #include "rm-agent/task.h"
+#include "rm-agent/tx.h"
 
 #include <signal.h>
 
@@ -184,19 +185,32 @@ static void hook(struct treaty *t, const struct task *k, bool after,
 	(void)hooks_run(t, &e);
 }
 
-/* Not locked. */
+/* Without threads it can run inside treaty_commit(), whose caller would take an exception
+ * for the failure of a transaction that has committed. */
+static void run_handler(struct task *k, const struct resource *s,
+			struct agent_result *result)
+{
+	APPLICATION_CALLBACK("a callback of the agent");
+
+	callback_enter();
+	s->handler.run(s->ctx, &k->command, result);
+	callback_leave();
+	APPLICATION_RETURNED;
+}
+
+/* Not locked. As on a worker, the command has no transaction bound. */
 static void execute(struct treaty *t, struct task *k, const struct resource *s,
 		    struct agent_result *result)
 {
+	struct treaty_tx *aside = bound_suspend();
 	struct trace_scope outer;
 
 	trace_enter(&outer, k->command.traceparent);
 	hook(t, k, false, BRANCH_UNKNOWN);
-	callback_enter();
-	s->handler.run(s->ctx, &k->command, result);
-	callback_leave();
+	run_handler(k, s, result);
 	hook(t, k, true, result->status);
 	trace_leave(&outer);
+	bound_resume(aside);
 }
 
 static struct bytes whole(const struct buf *b)

@@ -81,5 +81,14 @@ MUST_CHECK int bound_elsewhere(const struct treaty_tx *tx);
 struct treaty_tx *bound_find(const struct treaty *t);
 /* The same, but it may be a mark. */
 struct treaty_tx *bound_object(const struct treaty *t);
+/* The calling thread's transaction on any handle, or NULL. */
+struct treaty_tx *bound_any(void);
+/* Unbinds what was bound after `tx`, which an exception or a forgotten release has left
+ * there. Its owner may still hold it, so it is not released. */
+void unbind_above(const struct treaty_tx *tx);
+/* Hides all bindings of the thread until bound_resume(), which takes the result. Meanwhile
+ * their objects count as bound to another thread. */
+struct treaty_tx *bound_suspend(void);
+void bound_resume(struct treaty_tx *suspended);
 
 #endif

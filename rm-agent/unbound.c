@@ -1,7 +1,10 @@
 #include "rm-agent/unbound.h"
 
-#include "rm-agent/calls/scope.h"
+#include "base/log.h"
+#include "rm-agent/calls/work_key.h"
 #include "rm-agent/tx.h"
+
+#include <stdio.h>
 
 static struct scope *public_request(const struct treaty *t)
 {
@@ -73,6 +76,33 @@ int unbound_check_independent(struct treaty *t, const char *what)
 		what, tx->xid);
 	scope_note_drop(tx, treaty_last_error());
 	return E_STATE;
+}
+
+struct treaty_tx *unbound_any_transaction(void)
+{
+	return bound_any();
+}
+
+void unbound_fail_bypass(struct treaty_tx *tx, bool was_sent)
+{
+	struct scope *s = scope_of(tx);
+	char why[sizeof s->why];
+
+	(void)snprintf(why, sizeof why, "%s", treaty_last_error());
+	LOG_ERROR("a write has bypassed libtreaty, so its transaction fails",
+		  LOG_S("xid", tx->xid), LOG_S("error", why));
+	/* A plain join has no end at which it could fail. */
+	if (!tx->began && !(s && s->token[0]))
+		(void)work_key_fail(tx, "a write that bypassed libtreaty");
+	if (s) {
+		/* That it may have stayed matters more than any earlier reason. */
+		s->has_lost &= !was_sent;
+		s->has_stray_write |= was_sent;
+		scope_lose(s, why);
+	} else {
+		tx->doomed = true;
+	}
+	(void)agent_fail(E_STATE, "%s", why);
 }
 
 const char *unbound_outside_of(const struct treaty *t)

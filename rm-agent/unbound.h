@@ -30,6 +30,12 @@ int unbound_refuse(struct treaty *t, const char *what);
  * run again or roll back, and in a request as above. */
 MUST_CHECK int unbound_check_independent(struct treaty *t, const char *what);
 
+/* The thread's transaction on any handle, or NULL. */
+struct treaty_tx *unbound_any_transaction(void);
+/* Fails `tx` for good, with treaty_last_error() as the reason, because a write in it has
+ * bypassed libtreaty. `was_sent`: it could not be refused. */
+void unbound_fail_bypass(struct treaty_tx *tx, bool was_sent);
+
 /* The xid that the thread's treaty_outside() has put aside, or "". */
 const char *unbound_outside_of(const struct treaty *t);
 

@@ -5,6 +5,7 @@
 #if !TREATY_LIBMYSQLCLIENT
 
 #include <poll.h>
+#include <pthread.h>
 
 _Static_assert((int)MYCLIENT_NUL_TERMINATED == STMT_INDICATOR_NTS &&
 		       (int)MYCLIENT_NULL == STMT_INDICATOR_NULL &&
@@ -12,6 +13,10 @@ _Static_assert((int)MYCLIENT_NUL_TERMINATED == STMT_INDICATOR_NTS &&
 		       (int)MYCLIENT_KEEP == STMT_INDICATOR_IGNORE &&
 		       (int)MYCLIENT_SKIP_ROW == STMT_INDICATOR_IGNORE_ROW,
 	       "the indicators are Connector/C's");
+
+void myclient_init(void)
+{
+}
 
 MYSQL *myclient_new(void)
 {
@@ -29,6 +34,63 @@ bool myclient_reconnects(MYSQL *conn)
 
 	(void)mysql_get_option(conn, MYSQL_OPT_RECONNECT, &on);
 	return on;
+}
+
+/* ---- watching a connection's commands ---- */
+
+/* Written once, before any connection uses them. */
+static const struct st_mariadb_methods *library_methods;
+static struct st_mariadb_methods watched_methods;
+static myclient_watcher the_watcher;
+
+static int send_watched(MYSQL *conn, enum enum_server_command command,
+			const char *arg, size_t length, my_bool skip_check,
+			void *stmt)
+{
+	static const char invalid[] =
+		"refused by Treaty: see treaty_last_error()";
+	struct myclient_command c = { .conn = conn, .stmt = stmt };
+	/* mariadb_stmt_execute_direct() sends a prepare and an execute as one. */
+	const bool is_direct = stmt && c.stmt->stmt_id == (unsigned long)-1;
+	const char *refusal = NULL;
+
+	if (arg && (command == COM_QUERY || command == COM_STMT_PREPARE)) {
+		c.kind = command == COM_QUERY || is_direct ? MYCLIENT_QUERY
+							   : MYCLIENT_PREPARE;
+		c.sql = (struct bytes){ (const uint8_t *)arg,
+					length ? length : strlen(arg) };
+		refusal = the_watcher(&c);
+	} else if (!is_direct && (command == COM_STMT_EXECUTE ||
+				  command == COM_STMT_BULK_EXECUTE)) {
+		c.kind = MYCLIENT_EXECUTE;
+		refusal = the_watcher(&c);
+	}
+	if (!refusal)
+		return library_methods->db_command(conn, command, arg, length,
+						   skip_check, stmt);
+	/* A failure here would leave the connection buffering, so the server must refuse. */
+	if (is_direct)
+		return library_methods->db_command(conn, command, invalid,
+						   sizeof invalid - 1,
+						   skip_check, stmt);
+	myclient_refuse(conn, refusal);
+	return 1;
+}
+
+bool myclient_watch(MYSQL *conn, myclient_watcher watcher)
+{
+	static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+
+	(void)pthread_mutex_lock(&lock);
+	if (!library_methods) {
+		library_methods = conn->methods;
+		watched_methods = *library_methods;
+		watched_methods.db_command = send_watched;
+		the_watcher = watcher;
+	}
+	(void)pthread_mutex_unlock(&lock);
+	conn->methods = &watched_methods;
+	return true;
 }
 
 /* ---- TLS ---- */

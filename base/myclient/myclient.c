@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <limits.h>
 #include <poll.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 /* The parts of myclient.h that are the same with both libraries. */
@@ -53,6 +54,15 @@ unsigned long myclient_server_version(MYSQL *conn)
 		text = *end == '.' ? end + 1 : end;
 	}
 	return version;
+}
+
+void myclient_refuse(MYSQL *conn, const char *text)
+{
+	conn->net.last_errno = 29999; /* TREATY_MYSQL_ERRNO */
+	memcpy(conn->net.sqlstate, "25000", sizeof conn->net.sqlstate);
+	(void)snprintf(conn->net.last_error, sizeof conn->net.last_error, "%s",
+		       text);
+	conn->affected_rows = UINT64_MAX;
 }
 
 enum myclient_outcome myclient_poll(int socket, short events,

@@ -29,6 +29,9 @@ typedef bool my_bool;
 
 /* ---- connections ---- */
 
+/* Lets myclient_watch() see the connections that the process opens from now on. */
+void myclient_init(void);
+
 /* mysql_init(NULL), safe in any thread. NULL: out of memory. */
 MYSQL *myclient_new(void);
 
@@ -50,6 +53,32 @@ const char *myclient_set_tls(MYSQL *conn, const struct mysql_url *url);
 /* The value of mysql_url_tls[i] that gives another connection the TLS settings
  * of this one. NULL: none, or this connection has no TLS. */
 const char *myclient_tls(MYSQL *conn, size_t i);
+
+/* ---- watching a connection's commands ---- */
+
+/* Connector/C sends through a table of methods. libmysqlclient only tells a trace plugin. */
+#define MYCLIENT_CAN_REFUSE (!TREATY_LIBMYSQLCLIENT)
+
+struct myclient_command {
+	enum {
+		MYCLIENT_QUERY,   /* runs .sql */
+		MYCLIENT_PREPARE, /* .sql as .stmt; only with Connector/C */
+		MYCLIENT_EXECUTE, /* runs .stmt */
+	} kind;
+	MYSQL *conn;
+	MYSQL_STMT *stmt;
+	struct bytes sql;
+};
+
+/* Runs on the caller's thread before a command is sent, and must not use the connection.
+ * Returns NULL, or with MYCLIENT_CAN_REFUSE the error with which the call fails instead. */
+typedef const char *(*myclient_watcher)(const struct myclient_command *command);
+
+/* A process has one watcher, which may also be shown other connections. False: the library
+ * does not show this one. */
+bool myclient_watch(MYSQL *conn, myclient_watcher watcher);
+/* Sets the connection's error to Treaty's number, SQLSTATE 25000 and this text. */
+void myclient_refuse(MYSQL *conn, const char *text);
 
 /* ---- calls that can be interrupted ---- */
 

@@ -4,22 +4,115 @@
 
 #if TREATY_LIBMYSQLCLIENT
 
+#include <mysql/client_plugin.h>
 #include <poll.h>
 #include <pthread.h>
+#include <stdatomic.h>
 
-/* The first mysql_init() would do this itself, without a lock. */
+/* ---- watching a connection's commands ---- */
+
+/* The interface of protocol trace plugins, whose header MySQL does not install. The library
+ * accepts a plugin only if its version is the same. */
+#define TRACE_INTERFACE    MYSQL_CLIENT_TRACE_PLUGIN_INTERFACE_VERSION
+#define TRACE_SEND_COMMAND 12
+
+_Static_assert(TRACE_INTERFACE <= 0x0200, "a newer interface of trace plugins");
+
+struct trace_arguments {
+	const char *plugin_name;
+	int command;
+	const uint8_t *header;
+	size_t header_len;
+	const uint8_t *packet;
+	size_t packet_len;
+};
+
+struct trace_plugin {
+	struct st_mysql_client_plugin plugin;
+	void (*start)(void);
+	void (*stop)(void);
+	int (*event)(void *self, void *data, MYSQL *conn, int stage, int event,
+		     struct trace_arguments arguments);
+};
+
+static _Atomic(myclient_watcher) the_watcher;
+static _Thread_local bool has_seen_ping;
+
+static MYSQL_STMT *find_statement(MYSQL *conn, const uint8_t id[4])
+{
+	const unsigned long wanted =
+		id[0] | id[1] << 8 | id[2] << 16 | (unsigned long)id[3] << 24;
+
+	for (LIST *l = conn->stmts; l; l = l->next)
+		if (((MYSQL_STMT *)l->data)->stmt_id == wanted)
+			return l->data;
+	return NULL;
+}
+
+static int on_trace_event(void *self, void *data, MYSQL *conn, int stage,
+			  int event, struct trace_arguments a)
+{
+	const myclient_watcher watcher = the_watcher;
+	struct myclient_command c = { .conn = conn };
+
+	(void)self, (void)data, (void)stage;
+	if (event != TRACE_SEND_COMMAND || !watcher)
+		return 0;
+	has_seen_ping |= a.command == COM_PING;
+	if (a.command == COM_QUERY) {
+		c.kind = MYCLIENT_QUERY;
+		c.sql = (struct bytes){ a.packet, a.packet_len };
+		(void)watcher(&c);
+	} else if (a.command == COM_STMT_EXECUTE && a.header_len >= 4) {
+		c.kind = MYCLIENT_EXECUTE;
+		c.stmt = find_statement(conn, a.header);
+		if (c.stmt)
+			(void)watcher(&c);
+	}
+	return 0;
+}
+
+bool myclient_watch(MYSQL *conn, myclient_watcher watcher)
+{
+	the_watcher = watcher;
+	has_seen_ping = false;
+	/* A lost connection is for its next statement to report. */
+	return mysql_ping(conn) != 0 || has_seen_ping;
+}
+
+/* ---- connections ---- */
+
+/* The first mysql_init() would initialize the library itself, without a lock. */
 static void init_library(void)
 {
+	static struct trace_plugin trace = {
+		.plugin = { .type = MYSQL_CLIENT_TRACE_PLUGIN,
+			    .interface_version = TRACE_INTERFACE,
+			    .name = "treaty" },
+		.event = on_trace_event,
+	};
+	MYSQL *errors;
+
 	(void)mysql_library_init(0, NULL, NULL);
+	errors = mysql_init(NULL);
+	if (errors)
+		(void)mysql_client_register_plugin(errors, &trace.plugin);
+	mysql_close(errors);
+}
+
+void myclient_init(void)
+{
+	static pthread_once_t once = PTHREAD_ONCE_INIT;
+
+	(void)pthread_once(&once, init_library);
 }
 
 MYSQL *myclient_new(void)
 {
-	static pthread_once_t once = PTHREAD_ONCE_INIT;
 	const bool yes = true;
 	MYSQL *conn;
 
-	(void)pthread_once(&once, init_library);
+	myclient_init();
 	conn = mysql_init(NULL);
 	/* caching_sha2_password needs the key where there is no TLS. Connector/C
 	 * always asks for it. */

@@ -1,5 +1,7 @@
 #include "rm-agent/at/wrap.h"
 
+#include "base/os/library_call.h"
+#include "rm-agent/at/unprotected.h"
 #include "rm-agent/db/dsn.h"
 
 #define SCRIPTS_MAX 2000
@@ -42,6 +44,7 @@ static void at_fini(struct treaty_at *at)
 	buf_fini(&at->error.text);
 	buf_fini(&at->error.fields);
 	buf_fini(&at->error.row);
+	buf_fini(&at->returning);
 	at_options_fini(&at->opt);
 	watched_session_fini(&at->activity.watched);
 	at_resource_release(at->resource);
@@ -73,6 +76,7 @@ static struct treaty_at *at_new(const struct at_link *link, struct db *db,
 	buf_init(&at->error.text, at->mem);
 	buf_init(&at->error.fields, at->mem);
 	buf_init(&at->error.row, at->mem);
+	buf_init(&at->returning, at->mem);
 	at_error_clear(at);
 	rc = at->backend_state ? scripts_init(&at->scripts, at->mem,
 					      at->server->parser, SCRIPTS_MAX)
@@ -128,7 +132,9 @@ int at_wrap(const struct at_link *link, struct db *db, const void *native,
 	at = at_new(link, db, native, options);
 	if (!at)
 		return agent_fail(E_NOMEM, "out of memory");
-	rc = attach(at, options, dsn);
+	rc = link->handle && db_mysql(db) ? unprotected_watch(at) : OK;
+	if (rc == OK)
+		rc = attach(at, options, dsn);
 	if (rc == OK) {
 		rc = registry_keep(&wrapped, &at->known);
 		if (rc == E_STATE)
@@ -162,6 +168,7 @@ struct treaty_at *at_wrap_proxied(const struct at_link *link, struct db *db,
 
 void treaty_at_unwrap(struct treaty_at *at)
 {
+	LIBRARY_CALL;
 	if (!at)
 		return;
 	if (!at->proxy)
@@ -183,6 +190,7 @@ static int finish_wrap(struct treaty *t, struct db *db, const void *native,
 		       const struct treaty_at_options *options, struct buf *dsn,
 		       int dsn_rc, struct treaty_at **out)
 {
+	LIBRARY_CALL;
 	struct at_link link = at_link_to(t);
 	bool given = options && options->dsn;
 	int rc;
@@ -274,6 +282,7 @@ static int serve_database(struct treaty *t, const char *dsn,
 			  const struct treaty_at_options *options,
 			  bool may_delegate, struct at_resource **out)
 {
+	LIBRARY_CALL;
 	struct treaty_at_options o =
 		options ? *options : (struct treaty_at_options){ 0 };
 	struct at_link link = at_link_to(t);

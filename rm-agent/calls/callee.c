@@ -12,19 +12,42 @@ _Static_assert(TREATY_HEADER_MAX ==
 		       TOKEN_LEN + RECEIPT_KEYS_MAX * (1 + CALL_KEY_LEN),
 	       "the longest header is a full receipt");
 
-/* Their owner may still hold them, so they are never released here. */
-static void unbind_leftovers(struct treaty *t, const struct treaty_tx *own)
+/* Whether a transaction or a caller relies on its work being its own. */
+static bool has_stake(const struct treaty_tx *tx)
+{
+	return !tx->is_mark || (tx->scope && tx->scope->token[0]);
+}
+
+/*
+ * Unbinds what earlier requests have left on the thread. They may still be running, and their
+ * work would then count as that of `next`, so neither side may succeed. Their owners may still
+ * hold the objects, so these are never released here. `next` is NULL if it could not start.
+ */
+static void displace_leftovers(struct treaty *t, struct treaty_tx *next)
 {
 	struct treaty_tx *left;
 
-	while ((left = bound_object(t)) && left != own) {
-		if (!left->is_mark)
-			LOG_WARN(
-				"a request left its transaction bound to the thread; it is unbound now. Call treaty_serve_end(), treaty_release() or treaty_unbind() on every path",
-				LOG_S("xid", left->xid),
-				LOG_S("route",
-				      left->scope ? left->scope->route : ""));
+	while ((left = bound_object(t))) {
+		const bool is_outside = left->is_mark && !left->scope;
+
 		unbind_now(left);
+		if (is_outside ||
+		    !(has_stake(left) || (next && has_stake(next))))
+			continue;
+		LOG_WARN(
+			"a request left its transaction bound to the thread, so neither it nor the next one gets a receipt. Call treaty_serve_end(), treaty_release() or treaty_unbind() on every path",
+			LOG_S("xid", left->xid),
+			LOG_S("route", left->scope ? left->scope->route : ""));
+		if (scope_of(left))
+			scope_lose(
+				left->scope,
+				"another request was started on its thread; call treaty_unbind() before the thread turns to another");
+		else
+			left->doomed = true;
+		if (next && has_stake(next))
+			scope_lose(
+				next->scope,
+				"an earlier request was still bound to its thread; end each request on every path, or treaty_unbind() it");
 	}
 }
 
@@ -84,45 +107,64 @@ static void read_token(struct treaty_tx *tx, const char *method,
 	}
 }
 
+/* Ends treaty_serve_start(), also if `get` throws. */
+struct start {
+	struct treaty *t;
+	struct treaty_tx *tx;
+	bool has_succeeded;
+};
+
+static void end_start(const struct start *start)
+{
+	displace_leftovers(start->t, start->has_succeeded ? start->tx : NULL);
+	if (start->has_succeeded)
+		bind_now(start->tx);
+	else
+		agent_tx_free(start->tx);
+	handle_leave(start->t);
+}
+
+/* Inside the handle, which it leaves. */
+static int start_request(struct treaty *t, enum treaty_route route,
+			 const char *method, const char *path,
+			 treaty_header_get get, void *request,
+			 struct treaty_tx **out)
+{
+	struct start start ON_EXIT(end_start) = { t, tx_new(t), false };
+	struct scope *s = start.tx ? scope_of(start.tx) : NULL;
+	const char *const parts[] = { t->agent->application, " ", method, " ",
+				      path };
+	int rc;
+
+	if (!method || !path || !get || !out ||
+	    (unsigned)route > TREATY_ROUTE_PUBLIC)
+		return agent_fail(
+			E_INVALID,
+			"treaty_serve_start: an argument is NULL, or `route` is unknown");
+	if (!s)
+		return agent_fail(E_NOMEM, "a request: out of memory");
+	for (size_t i = 0; i < ARRAY_LEN(parts); i++)
+		header_append_name(s->route, parts[i]);
+	s->is_request = s->watches = true;
+	rc = read_xid(start.tx, route, get, request);
+	if (rc != OK)
+		return rc;
+	read_token(start.tx, method, get, request);
+	start.has_succeeded = true;
+	*out = start.tx;
+	return OK;
+}
+
 int treaty_serve_start(struct treaty *t, enum treaty_route route,
 		       const char *method, const char *path,
 		       treaty_header_get get, void *request,
 		       struct treaty_tx **out)
 {
-	struct treaty_tx *tx;
-	struct scope *s;
-	int rc = handle_enter(t);
+	const int rc = handle_enter(t);
 
-	if (rc != OK)
-		return rc;
-	unbind_leftovers(t, NULL);
-	tx = tx_new(t);
-	s = tx ? scope_of(tx) : NULL;
-	if (!method || !path || !get || !out ||
-	    (unsigned)route > TREATY_ROUTE_PUBLIC) {
-		rc = agent_fail(
-			E_INVALID,
-			"treaty_serve_start: an argument is NULL, or `route` is unknown");
-	} else if (!s) {
-		rc = agent_fail(E_NOMEM, "a request: out of memory");
-	} else {
-		const char *const parts[] = { t->agent->application, " ",
-					      method, " ", path };
-
-		for (size_t i = 0; i < ARRAY_LEN(parts); i++)
-			header_append_name(s->route, parts[i]);
-		s->is_request = s->watches = true;
-		rc = read_xid(tx, route, get, request);
-		if (rc == OK) {
-			read_token(tx, method, get, request);
-			bind_now(tx);
-			*out = tx;
-		}
-	}
-	if (rc != OK)
-		agent_tx_free(tx);
-	handle_leave(t);
-	return rc;
+	return rc == OK ? start_request(t, route, method, path, get, request,
+					out)
+			: rc;
 }
 
 /* Why the request must not report success, or NULL. */
@@ -179,16 +221,15 @@ static void put_receipt(const struct scope *s, treaty_header_put put,
 	put(response, HEADER_RECEIPT, receipt);
 }
 
-static bool is_below(const struct treaty_tx *tx, const struct treaty_tx *top)
+static void free_request(struct treaty_tx *const *tx)
 {
-	while (top && top != tx)
-		top = top->outer;
-	return top != NULL;
+	agent_tx_free(*tx);
 }
 
 int treaty_serve_end(struct treaty_tx *tx, int status, treaty_header_put put,
 		     void *response)
 {
+	struct treaty_tx *ended ON_EXIT(free_request) = NULL;
 	const char *why;
 	struct scope *s;
 
@@ -200,8 +241,8 @@ int treaty_serve_end(struct treaty_tx *tx, int status, treaty_header_put put,
 	}
 	if (handle_check_fork(tx->t) != OK || bound_elsewhere(tx) != OK)
 		return 500;
-	if (is_below(tx, bound_object(tx->t)))
-		unbind_leftovers(tx->t, tx);
+	unbind_above(tx);
+	ended = tx;
 	s = tx->scope;
 	why = find_failure(tx);
 	if (!why && earns_receipt(s, status))
@@ -220,6 +261,5 @@ int treaty_serve_end(struct treaty_tx *tx, int status, treaty_header_put put,
 			  LOG_S("because", why));
 		status = 500;
 	}
-	agent_tx_free(tx);
 	return status;
 }

@@ -16,6 +16,7 @@ struct treaty_call {
 	bool may_write;
 	bool has_xid;
 	bool is_read_only; /* a participant's call, or its callee's */
+	bool is_unread;    /* treaty_call_end() is reading its headers */
 };
 
 /* What the response's headers say. */
@@ -72,6 +73,29 @@ static int prepare_call(struct treaty *t, struct treaty_call *call,
 	return OK;
 }
 
+static void end_unsent(struct treaty_call *const *call)
+{
+	if (*call)
+		(void)treaty_call_end(*call, 0, NULL, NULL);
+}
+
+/* Ends the call if `put` throws. */
+static void put_headers(struct treaty_call *call, treaty_header_put put,
+			void *request)
+{
+	struct treaty_call *unsent ON_EXIT(end_unsent) = call;
+
+	if (call->has_xid) {
+		put(request, HEADER_XID, call->scope->tx->xid);
+		put(request, TREATY_XID_HEADER, call->scope->tx->xid);
+	}
+	if (call->token[0])
+		put(request, HEADER_CALL, call->token);
+	if (call->token[0] && call->is_read_only)
+		put(request, HEADER_READ_ONLY, call->token);
+	unsent = NULL;
+}
+
 int treaty_call_start(struct treaty *t, const char *method, const char *target,
 		      treaty_header_put put, void *request,
 		      struct treaty_call **out)
@@ -101,14 +125,7 @@ int treaty_call_start(struct treaty *t, const char *method, const char *target,
 		mem_free(&mem_heap, call);
 		return rc;
 	}
-	if (call->has_xid) {
-		put(request, HEADER_XID, call->scope->tx->xid);
-		put(request, TREATY_XID_HEADER, call->scope->tx->xid);
-	}
-	if (call->token[0])
-		put(request, HEADER_CALL, call->token);
-	if (call->token[0] && call->is_read_only)
-		put(request, HEADER_READ_ONLY, call->token);
+	put_headers(call, put, request);
 	*out = call;
 	return OK;
 }
@@ -218,9 +235,26 @@ static int judge_in_transaction(const struct treaty_call *call, int status,
 					  : rc;
 }
 
+static void free_call(struct treaty_call *const *ended)
+{
+	struct treaty_call *call = *ended;
+
+	if (!call)
+		return;
+	if (call->is_unread && call->scope && (call->has_xid || call->token[0]))
+		scope_lose(
+			call->scope,
+			"an exception kept a call's receipt from being checked");
+	if (call->is_unread && call->has_xid && !call->scope->tx->began)
+		(void)work_key_fail(call->scope->tx, call->name);
+	scope_release(call->scope);
+	mem_free(&mem_heap, call);
+}
+
 int treaty_call_end(struct treaty_call *call, int status, treaty_header_get get,
 		    void *response)
 {
+	struct treaty_call *const ended ON_EXIT(free_call) = call;
 	struct verdict v = { 0 };
 	int rc = OK;
 
@@ -236,14 +270,14 @@ int treaty_call_end(struct treaty_call *call, int status, treaty_header_get get,
 				       call->name);
 	}
 	if (rc == OK) {
+		call->is_unread = true;
 		if (status != 0 && get)
 			read_verdict(&v, call, get, response);
+		call->is_unread = false;
 		rc = call->has_xid ? judge_in_transaction(call, status, &v)
 				   : judge_without_xid(call, status, &v);
 	} else if (call->has_xid) {
 		scope_lose(call->scope, treaty_last_error());
 	}
-	scope_release(call->scope);
-	mem_free(&mem_heap, call);
 	return rc;
 }

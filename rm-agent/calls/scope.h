@@ -32,9 +32,10 @@ struct scope {
 	uint64_t keys[COMMIT_KEYS_MAX]; /* the numbers in their texts */
 
 	/* Failures. .why describes the one that matters most. */
-	bool has_lost;          /* for good */
-	bool has_decline;       /* a callee's thrown decline was handed over */
-	bool has_dropped;       /* until a later write succeeds */
+	bool has_lost;        /* for good */
+	bool has_stray_write; /* a native one was sent, and no rollback undoes it */
+	bool has_decline;     /* a callee's thrown decline was handed over */
+	bool has_dropped;     /* until a later write succeeds */
 	bool has_conflict;      /* until .conflict_hash succeeds */
 	uint64_t conflict_hash; /* of a statement; 0: nothing overcomes it */
 	char why[600];

@@ -25,10 +25,12 @@ if(CMAKE_INTERPROCEDURAL_OPTIMIZATION AND CMAKE_C_COMPILER_ID STREQUAL GNU)
            -flinker-output=nolto-rel
            -Wl,--whole-archive ${archives} -Wl,--no-whole-archive)
 endif()
+# The pointer to C's unwinding routine is in a COMDAT group. Once it is local, a program's own
+# copy must not replace it, so the groups go.
 add_custom_command(
   OUTPUT ${whole}
   COMMAND ${join} $<TARGET_OBJECTS:treaty_version> -o ${whole}
-  COMMAND ${CMAKE_OBJCOPY} --localize-hidden ${whole}
+  COMMAND ${CMAKE_OBJCOPY} --localize-hidden --remove-section=.group ${whole}
   DEPENDS ${parts} treaty_version $<TARGET_OBJECTS:treaty_version>
   COMMAND_EXPAND_LISTS VERBATIM)
 set_source_files_properties(${whole} PROPERTIES EXTERNAL_OBJECT ON GENERATED ON)

@@ -1,3 +1,4 @@
+#include "base/os/library_call.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/barrier/barrier_rule.h"
 #include "rm-agent/msg/message.h"
@@ -19,17 +20,13 @@ struct work {
 
 static int work(const struct work *w, const struct db *db)
 {
-	int rc;
+	APPLICATION_CALL;
 
-	at_note_barrier(w->conn, true);
 	if (w->on_pg)
-		rc = w->on_pg(w->ctx, db_pg(db));
-	else if (w->on_mysql)
-		rc = w->on_mysql(w->ctx, db_mysql(db));
-	else
-		rc = w->on_sqlite(w->ctx, db_sqlite(db));
-	at_note_barrier(w->conn, false);
-	return rc;
+		return w->on_pg(w->ctx, db_pg(db));
+	if (w->on_mysql)
+		return w->on_mysql(w->ctx, db_mysql(db));
+	return w->on_sqlite(w->ctx, db_sqlite(db));
 }
 
 static int db_failed(const struct treaty_msg *m, struct db *db, int rc,
@@ -176,17 +173,11 @@ static bool may_have_committed(struct treaty_msg *m, struct db *db)
 
 /* ---- the way ---- */
 
-static int run_work(struct treaty_msg *m, struct db *db, const struct work *w)
+/* `rc` is the work's. */
+static int end_work(struct treaty_msg *m, struct db *db, int rc)
 {
 	bool tagged;
-	int rc = tag_transaction(db);
 
-	if (rc != OK)
-		return give_up(m, db,
-			       db_failed(m, db, rc,
-					 "beginning its local transaction"));
-	agent_error_clear();
-	rc = work(w, db);
 	if (db_state(db) == DB_IDLE || db_state(db) == DB_GONE)
 		return not_ours(m);
 	tagged = still_tagged(db);
@@ -210,6 +201,43 @@ static int run_work(struct treaty_msg *m, struct db *db, const struct work *w)
 				 "transaction failed with %d",
 				 treaty_msg_xid(m), rc);
 	return give_up(m, db, rc < 0 ? rc : E_INVALID);
+}
+
+struct running_work {
+	struct treaty_msg *m;
+	struct db *db;
+	const struct work *w; /* NULL once it has returned */
+};
+
+static void end_unwound_work(const struct running_work *r)
+{
+	if (!r->w)
+		return;
+	at_note_barrier(r->w->conn, false);
+	(void)end_work(
+		r->m, r->db,
+		agent_fail(
+			E_ROLLED_BACK,
+			"message %s: an exception or the cancellation of its thread ended the work of its local transaction",
+			treaty_msg_xid(r->m)));
+}
+
+static int run_work(struct treaty_msg *m, struct db *db, const struct work *w)
+{
+	struct running_work running ON_EXIT(end_unwound_work) = { m, db, NULL };
+	int rc = tag_transaction(db);
+
+	if (rc != OK)
+		return give_up(m, db,
+			       db_failed(m, db, rc,
+					 "beginning its local transaction"));
+	agent_error_clear();
+	at_note_barrier(w->conn, true);
+	running.w = w;
+	rc = work(w, db);
+	running.w = NULL;
+	at_note_barrier(w->conn, false);
+	return end_work(m, db, rc);
 }
 
 static int run(struct treaty_msg *m, struct db *db, const struct work *w)
@@ -246,16 +274,22 @@ static int check(const struct treaty_msg *m, const void *conn, bool work_given)
 	return OK;
 }
 
+static void free_db(struct db *const *db)
+{
+	db_free(*db);
+}
+
 static int finish(struct treaty_msg *m, int rc, struct db *db,
 		  const struct db_error *error, const struct work *w)
 {
+	LIBRARY_CALL;
+	struct db *const owned ON_EXIT(free_db) = db;
+
 	if (rc != OK)
 		return agent_fail(rc, "message %s: %s", treaty_msg_xid(m),
 				  error->message);
 	producer_learn_login(m->t, m->producer, db);
-	rc = run(m, db, w);
-	db_free(db);
-	return rc;
+	return run(m, db, w);
 }
 
 int treaty_msg_local_pg(struct treaty_msg *m, struct pg_conn *conn,

@@ -54,20 +54,47 @@ static int try_failed(struct treaty_tcc *op, int rc)
 			  own ? "" : op->error);
 }
 
+/* What a try holds, so that it also ends if on_try throws. */
+struct running_try {
+	struct treaty_tcc op;
+	struct pending_work *work;
+	enum pending_end end;
+};
+
+static void finish_try(struct running_try *r)
+{
+	pending_finish(r->work, r->end);
+	operation_fini(&r->op);
+}
+
+static void leave_on_try(struct treaty_tx *const *outside)
+{
+	callback_leave();
+	unbind_above(*outside);
+	(void)treaty_release(*outside);
+}
+
+/* Takes over `outside`. */
+static int call_on_try(struct treaty_tcc *op, struct treaty_tx *outside,
+		       void *arg)
+{
+	struct treaty_tx *const mark ON_EXIT(leave_on_try) = outside;
+	APPLICATION_CALL;
+
+	callback_enter();
+	return op->action->a.on_try(op->action->ctx, op, arg);
+}
+
 static int run_try(struct treaty_tcc *op, void *arg)
 {
-	struct treaty *t = op->tx->t;
 	struct treaty_tx *outside = NULL;
 	/* Otherwise its writes on a wrapped connection are undone twice: by AT, and by cancel. */
-	int rc = treaty_outside(t, &outside);
+	int rc = treaty_outside(op->tx->t, &outside);
 
 	if (rc != OK)
 		return rc;
 	agent_error_clear();
-	callback_enter();
-	rc = op->action->a.on_try(op->action->ctx, op, arg);
-	callback_leave();
-	(void)treaty_release(outside);
+	rc = call_on_try(op, outside, arg);
 	if (rc != OK)
 		return try_failed(op, rc);
 	return treaty_tcc_save(op);
@@ -76,39 +103,39 @@ static int run_try(struct treaty_tcc *op, void *arg)
 static int try_in(struct treaty_tx *tx, const struct action *a,
 		  const char *context, void *arg)
 {
-	enum pending_end end = PENDING_WITHDRAWN;
-	struct pending_work *work = NULL;
-	struct treaty_tcc op;
+	struct running_try r ON_EXIT(finish_try) = { .end = PENDING_WITHDRAWN };
 	uint64_t branch;
-	int rc = operation_init(&op, a, OPERATION_TRY, context_bytes(context));
+	int rc =
+		operation_init(&r.op, a, OPERATION_TRY, context_bytes(context));
 
 	if (rc != OK)
 		return agent_fail(rc, "out of memory for a TCC context");
-	op.tx = tx;
-	rc = pending_start(tx, MODE_TCC, bytes_of(a->name), &work);
+	r.op.tx = tx;
+	rc = pending_start(tx, MODE_TCC, bytes_of(a->name), &r.work);
 	if (rc == OK)
 		rc = register_branch(tx, a->name, context, &branch);
 	/* A branch that may exist must not be confirmed without its try. */
 	if (rc == OK || rc == E_UNKNOWN)
-		end = PENDING_FAILED;
+		r.end = PENDING_FAILED;
 	if (rc == OK)
-		rc = pending_confirm(work);
+		rc = pending_confirm(r.work);
 	if (rc == OK) {
-		op.xid = treaty_xid(tx);
-		operation_set_branch(&op, branch);
-		rc = run_try(&op, arg);
+		r.op.xid = treaty_xid(tx);
+		operation_set_branch(&r.op, branch);
+		rc = run_try(&r.op, arg);
 	}
 	if (rc == E_CONFLICT || rc == E_DEADLOCK)
 		scope_note_conflict(tx, 0, treaty_last_error());
-	pending_finish(work, rc == OK ? PENDING_DONE : end);
-	operation_fini(&op);
+	if (rc == OK)
+		r.end = PENDING_DONE;
 	return rc;
 }
 
-/* Inside the handle. */
+/* Inside the handle, which it leaves. */
 static int try_found(struct treaty *t, const char *name, const char *context,
 		     void *arg)
 {
+	struct treaty *const entered ON_EXIT(handle_leave_on_exit) = t;
 	const struct action *a = action_find(t, name);
 	struct treaty_tx *tx = treaty_current(t);
 	int rc;
@@ -134,11 +161,7 @@ int treaty_tcc_try(struct treaty *t, const char *action, const char *context,
 		rc = agent_fail(E_INVALID, "the TCC action is NULL");
 	if (rc == OK)
 		rc = handle_enter(t);
-	if (rc != OK)
-		return rc;
-	rc = try_found(t, action, context, arg);
-	handle_leave(t);
-	return rc;
+	return rc == OK ? try_found(t, action, context, arg) : rc;
 }
 
 /* ---- the application calls try ---- */

@@ -1,4 +1,5 @@
 #include "base/myclient/myclient.h"
+#include "base/os/library_call.h"
 #include "rm-agent/at/session/branch_sql.h"
 #include "rm-agent/calls/scope.h"
 #include "rm-agent/handle.h"
@@ -78,6 +79,7 @@ bool treaty_xa_pinned(struct treaty_xa *xa)
 
 int treaty_xa_wait(struct treaty_xa *xa, uint32_t timeout_ms)
 {
+	LIBRARY_CALL;
 	const uint64_t until_ms = clock_ms() + timeout_ms;
 	bool free;
 
@@ -243,6 +245,7 @@ static int begin(struct treaty_xa *xa, struct treaty_tx *tx,
 
 static int start(struct treaty_xa *xa, bool read_only)
 {
+	LIBRARY_CALL;
 	struct treaty_tx *tx;
 	struct xa_gid gid;
 	uint64_t branch;
@@ -556,6 +559,7 @@ static int mark(struct treaty_xa *xa, bool *wrote)
 
 int treaty_xa_end(struct treaty_xa *xa)
 {
+	LIBRARY_CALL;
 	struct treaty_tx *tx;
 	bool wrote;
 	int rc = begin_end(xa, &tx);
@@ -571,6 +575,7 @@ int treaty_xa_end(struct treaty_xa *xa)
 
 int treaty_xa_end_one_phase(struct treaty_xa *xa)
 {
+	LIBRARY_CALL;
 	struct treaty_tx *tx;
 	bool wrote;
 	int rc = begin_end(xa, &tx);
@@ -592,6 +597,7 @@ int treaty_xa_end_one_phase(struct treaty_xa *xa)
 
 int treaty_xa_rollback(struct treaty_xa *xa)
 {
+	LIBRARY_CALL;
 	if (!xa)
 		return agent_fail(E_INVALID, "an argument is NULL");
 	if (handle_check_fork(xa->r->t) != OK)
@@ -610,6 +616,7 @@ int treaty_xa_rollback(struct treaty_xa *xa)
 
 int treaty_xa_run(struct treaty_xa *xa, const char *sql)
 {
+	LIBRARY_CALL;
 	struct treaty_tx *tx;
 	int rc;
 

@@ -1,6 +1,7 @@
 #include "rm-agent/xa/resource.h"
 
 #include "rm-agent/handle.h"
+#include "rm-agent/xa/connections.h"
 
 #include <libpq-fe.h>
 #include <mysql.h>
@@ -96,6 +97,7 @@ void xa_free(struct treaty_xa *xa)
 {
 	const bool is_pg = db_dialect(xa->db) == DIALECT_POSTGRES;
 
+	xa_connection_forget(xa);
 	close_duplicate(xa);
 	db_free(xa->db);
 	if (xa->native && is_pg)

@@ -24,6 +24,7 @@
 #include "base/log.h"
 #include "base/os/clock.h"
 #include "rm-agent/agent.h"
+#include "rm-agent/at/session/registry.h"
 #include "rm-agent/duty.h"
 #include "rm-agent/identity/identity.h"
 #include "rm-agent/xa/server.h"
@@ -39,6 +40,7 @@
 enum xa_state { XA_IDLE, XA_ACTIVE, XA_ENDING, XA_PINNED, XA_FINISHING };
 
 struct treaty_xa {
+	struct registry_entry known; /* see connections.h */
 	struct list link;
 	struct xa_resource *r;
 	struct db *db;

@@ -2,6 +2,7 @@
 #include "rm-agent/xa/resource.h"
 
 #include "rm-agent/db/dsn.h"
+#include "rm-agent/xa/connections.h"
 
 /*
  * Taking connections over and letting them go.
@@ -11,6 +12,7 @@ static int finish_wrap(struct treaty *t, struct db *db, void *native,
 		       const struct treaty_xa_options *options, const char *dsn,
 		       struct treaty_xa **out)
 {
+	LIBRARY_CALL;
 	struct treaty_xa *xa = mem_alloc(&mem_heap, sizeof *xa);
 	struct xa_options mine;
 	int rc = xa ? xa_options_init(&mine, options, dsn) : E_NOMEM;
@@ -26,6 +28,10 @@ static int finish_wrap(struct treaty *t, struct db *db, void *native,
 	rc = xa_resource_get(t, db, &mine, &xa->r);
 	if (rc == OK && xa->r->server->session(db, &xa->session) != OK) {
 		rc = xa_fail_db(db, E_IO, "asking for the session");
+		xa_resource_drop(xa->r);
+	}
+	if (rc == OK && xa_connection_keep(xa) != OK) {
+		rc = agent_fail(E_NOMEM, "out of memory");
 		xa_resource_drop(xa->r);
 	}
 	xa_options_fini(&mine);
@@ -152,6 +158,7 @@ void treaty_xa_set_disjoint(struct treaty_xa *xa, bool disjoint)
 int treaty_xa_serve(struct treaty *t, const char *dsn,
 		    const struct treaty_xa_options *options)
 {
+	LIBRARY_CALL;
 	struct xa_resource *r;
 	struct xa_options mine;
 	int rc;
@@ -172,6 +179,7 @@ int treaty_xa_serve(struct treaty *t, const char *dsn,
 
 void treaty_xa_close(struct treaty_xa *xa)
 {
+	LIBRARY_CALL;
 	struct xa_resource *r;
 	bool open;
 
@@ -229,6 +237,7 @@ void treaty_xa_stats(struct treaty_xa *xa, struct treaty_xa_stats *out)
 
 int treaty_xa_recover(struct treaty_xa *xa)
 {
+	LIBRARY_CALL;
 	if (!xa)
 		return agent_fail(E_INVALID, "an argument is NULL");
 	if (handle_check_fork(xa->r->t) != OK)

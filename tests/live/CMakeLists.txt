@@ -248,6 +248,11 @@ add_test(NAME live/failover_bank
                  ${source} ${treaty_BINARY_DIR})
 set_tests_properties(live/failover_cases live/failover_bank PROPERTIES LABELS long TIMEOUT 600)
 
+# A service in C++, whose functions throw. It is built with MariaDB Connector/C.
+if(NOT TREATY_LIBMYSQLCLIENT)
+  live_script(cxx_service ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty>)
+endif()
+
 # Django and SQLAlchemy, unmodified.
 live_script(orm ${source} ${treaty_BINARY_DIR} ${treatyd}
             $<TARGET_FILE:orm_preload>)

@@ -18,7 +18,7 @@ AREAS = {
     "rm-agent/at/capture/": r"live/capture_(undo|reads)|random/capture-proxy",
     "rm-agent/at/mysql/": r"live/proxy_wait_keys|isolation/anomalies_mysql",
     "rm-agent/barrier/": r"live/barrier(_claim|_result)?_test",
-    "rm-agent/calls/": r"clients/c_and_go",
+    "rm-agent/calls/": r"clients/c_and_go|live/cxx_service",
     "rm-agent/db/": r"live/db_(catalog|errors|values)_test",
     "rm-agent/identity/": r"live/failover_cases",
     "rm-agent/msg/": r"live/msg_(later_|payload_)?test",

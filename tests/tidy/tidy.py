@@ -379,7 +379,7 @@ def main(root, build, cc):
             breaches += [(path, i, what) for i, what in check(path, text)]
     with open(os.path.join(root, OLD)) as f:
         breaches += [(OLD, i, what) for i, what in check_old(root, f.read())]
-    breaches += check_format(root, files)
+    breaches += check_format(root, files + [p for p in paths if p.endswith(".cc")])
     breaches += check_alone(root, cc, [f for f in files if f.endswith(".h")])
     breaches += check_pure(root, build)
     for path, line, what in sorted(breaches):

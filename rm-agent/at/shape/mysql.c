@@ -3,7 +3,9 @@
 #include <stdio.h>
 #include <strings.h>
 
+#include "base/os/library_call.h"
 #include "rm-agent/at/mysql/watch.h"
+#include "rm-agent/at/unprotected.h"
 #include "rm-agent/at/wrap.h"
 
 /*
@@ -358,6 +360,7 @@ static bool has_unheard_error(struct call *c)
 /* SQL is the query itself, or what `instead` means. */
 static int exec(struct call *c, struct bytes sql)
 {
+	LIBRARY_CALL;
 	at_error_clear(c->at);
 	c->shape = mysql_shape_of(c->at);
 	if (!c->shape) {
@@ -381,11 +384,18 @@ int treaty_mysql_real_query(MYSQL *mysql, const char *query,
 			    unsigned long length)
 {
 	struct call c = { .at = at_find(mysql), .mysql = mysql };
+	const char *refusal;
 
-	if (!c.at || !query)
+	if (!query)
 		return mysql_real_query(mysql, query, length);
 	c.query = (struct bytes){ (const uint8_t *)query, length };
-	return exec(&c, c.query);
+	if (c.at)
+		return exec(&c, c.query);
+	refusal = unprotected_check(mysql, DIALECT_MYSQL, c.query);
+	if (!refusal)
+		return mysql_real_query(mysql, query, length);
+	myclient_refuse(mysql, refusal);
+	return 1;
 }
 
 int treaty_mysql_query(MYSQL *mysql, const char *query)

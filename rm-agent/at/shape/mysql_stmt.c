@@ -1,7 +1,10 @@
 #include "rm-agent/at/shape/mysql_shape.h"
 
+#include "base/os/library_call.h"
 #include "rm-agent/at/dispatch/no_xid.h"
 #include "rm-agent/at/mysql/watch.h"
+#include "rm-agent/at/text/intent.h"
+#include "rm-agent/at/unprotected.h"
 #include "rm-agent/at/wrap.h"
 
 /*
@@ -536,12 +539,30 @@ static int pass(struct call *c, MYSQL_STMT *stmt)
 	return send_longs(c->s) ? 1 : mysql_stmt_execute(stmt);
 }
 
+static int execute_unwrapped(MYSQL_STMT *stmt, const struct my_stmt *s)
+{
+	MYSQL *mysql = stmt->mysql;
+
+	if (!unprotected_is_checked(mysql) ||
+	    (s ? !intent_of(DIALECT_MYSQL, own_text(s), INTENT_WRITES)
+	       : mysql_stmt_field_count(stmt) > 0))
+		return mysql_stmt_execute(stmt);
+	myclient_refuse(mysql, unprotected_refuse(mysql, DIALECT_MYSQL));
+	stmt->last_errno = mysql->net.last_errno;
+	memcpy(stmt->sqlstate, mysql->net.sqlstate, sizeof stmt->sqlstate);
+	memcpy(stmt->last_error, mysql->net.last_error, MYSQL_ERRMSG_SIZE);
+	return 1;
+}
+
 int treaty_mysql_stmt_execute(MYSQL_STMT *stmt)
 {
+	LIBRARY_CALL;
 	struct call c = { .at = at_find(stmt->mysql), .s = find(stmt) };
 	int rc;
 
-	if (!c.at || (!c.s && !at_concerned(c.at) && !no_xid_restricts(c.at)) ||
+	if (!c.at)
+		return execute_unwrapped(stmt, c.s);
+	if ((!c.s && !at_concerned(c.at) && !no_xid_restricts(c.at)) ||
 	    (stmt->param_count && !stmt->bind_param_done))
 		return mysql_stmt_execute(stmt);
 	at_error_clear(c.at);
@@ -585,7 +606,7 @@ int treaty_mysql_stmt_prepare(MYSQL_STMT *stmt, const char *query,
 			watch_prepare_failed(at);
 		return 1;
 	}
-	if (!at || remember(stmt, query, length) == OK)
+	if (remember(stmt, query, length) == OK || !at)
 		return 0;
 	(void)at_fail(at, E_NOMEM, "out of memory");
 	return 1;

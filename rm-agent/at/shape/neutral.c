@@ -1,4 +1,5 @@
 #include "base/myclient/myclient.h"
+#include "base/os/library_call.h"
 #include "rm-agent/at/dispatch/engine.h"
 #include "rm-agent/at/dispatch/no_xid.h"
 #include "rm-agent/at/dispatch/outcome.h"
@@ -264,6 +265,7 @@ int treaty_at_exec(struct treaty_at *at, const char *sql,
 		   const struct treaty_value *params, size_t n,
 		   struct treaty_result **out)
 {
+	LIBRARY_CALL;
 	struct treaty_result *result;
 	struct value *values = NULL;
 	int rc;
@@ -387,6 +389,7 @@ void treaty_result_free(struct treaty_result *r)
 
 static int run_control(struct treaty_at *at, int (*call)(struct treaty_at *at))
 {
+	LIBRARY_CALL;
 	int rc;
 
 	if (!at)

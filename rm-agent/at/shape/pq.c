@@ -5,6 +5,9 @@
 #include "rm-agent/db/pg/pg_libpq.h"
 
 #include "base/hash.h"
+#include "base/os/library_call.h"
+#include "rm-agent/at/text/intent.h"
+#include "rm-agent/at/unprotected.h"
 
 #include <treaty/pq.h>
 
@@ -541,6 +544,7 @@ static void discard_results(PGconn *conn)
 
 static PGresult *exec(struct call *c, struct prepared *p, const char *sql)
 {
+	LIBRARY_CALL;
 	int rc = OK;
 
 	if (!at_needs_text(c->at, bytes_of(sql ? sql : ""))) {
@@ -562,6 +566,44 @@ static PGresult *exec(struct call *c, struct prepared *p, const char *sql)
 	return c->result;
 }
 
+/* ---- a connection that is not wrapped ---- */
+
+/* Only the server has a statement's text, and not that of the unnamed one. */
+static bool may_write(PGconn *conn, const char *name)
+{
+	PGresult *r;
+	bool writes;
+
+	if (!*name)
+		return true;
+	r = PQexecParams(
+		conn,
+		"SELECT statement FROM pg_catalog.pg_prepared_statements WHERE name = $1",
+		1, NULL, &name, NULL, NULL, 0);
+	/* Whatever has failed this query fails the statement too, with a better error. */
+	writes = failed(r) ? PQtransactionStatus(conn) == PQTRANS_IDLE
+			   : PQntuples(r) != 1 ||
+				     intent_of(DIALECT_POSTGRES,
+					       bytes_of(PQgetvalue(r, 0, 0)),
+					       INTENT_WRITES);
+	PQclear(r);
+	return writes;
+}
+
+static PGresult *exec_unwrapped(const struct call *c)
+{
+	const char *refusal = NULL;
+
+	if (c->command)
+		refusal = unprotected_check(c->conn, DIALECT_POSTGRES,
+					    bytes_of(c->command));
+	else if (c->name && unprotected_is_checked(c->conn) &&
+		 may_write(c->conn, c->name))
+		refusal = unprotected_refuse(c->conn, DIALECT_POSTGRES);
+	return refusal ? pq_error(UNPROTECTED_SQLSTATE, refusal, BYTES(""))
+		       : run_native(c);
+}
+
 /* ---- the public calls ---- */
 
 PGresult *treaty_PQexec(PGconn *conn, const char *command)
@@ -571,7 +613,7 @@ PGresult *treaty_PQexec(PGconn *conn, const char *command)
 			  .command = command };
 
 	if (!c.at || !command)
-		return PQexec(conn, command);
+		return exec_unwrapped(&c);
 	prepared_forget(c.at, "");
 	notice_names(c.at, command);
 	return exec(&c, NULL, command);
@@ -595,7 +637,7 @@ PGresult *treaty_PQexecParams(PGconn *conn, const char *command, int nParams,
 			  .result_format = resultFormat };
 
 	if (!c.at || !command)
-		return run_native(&c);
+		return exec_unwrapped(&c);
 	prepared_forget(c.at, "");
 	notice_names(c.at, command);
 	return exec(&c, NULL, command);
@@ -636,7 +678,7 @@ PGresult *treaty_PQexecPrepared(PGconn *conn, const char *stmtName, int nParams,
 	struct prepared *p;
 
 	if (!c.at || !stmtName)
-		return run_native(&c);
+		return exec_unwrapped(&c);
 	p = prepared_find(c.at, stmtName);
 	if (p && !*stmtName) {
 		/* The server may have ours under this name by now. */
@@ -664,6 +706,8 @@ char *treaty_PQerrorMessage(const PGconn *conn)
 
 	if (at && at->error.shown.code != OK)
 		return (char *)(uintptr_t)at->error.shown.message;
+	if (!at && unprotected_error(conn))
+		return (char *)(uintptr_t)unprotected_error(conn);
 	return PQerrorMessage(conn);
 }
 

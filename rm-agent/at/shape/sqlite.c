@@ -1,7 +1,9 @@
 #include "base/os/clock.h"
+#include "base/os/library_call.h"
 #include "rm-agent/at/dispatch/no_xid.h"
 #include "rm-agent/at/dispatch/outcome.h"
 #include "rm-agent/at/shape/shape.h"
+#include "rm-agent/at/unprotected.h"
 #include "rm-agent/at/wrap.h"
 
 #include <treaty/sqlite.h>
@@ -442,14 +444,30 @@ static bool needs_engine(struct treaty_at *at, const char *text)
 		    : at_concerned(at) || no_xid_restricts(at);
 }
 
+static int step_unwrapped(sqlite3_stmt *stmt)
+{
+	const char *text =
+		stmt && !sqlite3_stmt_busy(stmt) ? sqlite3_sql(stmt) : NULL;
+	sqlite3 *db = sqlite3_db_handle(stmt);
+	const char *refusal =
+		text ? unprotected_check(db, DIALECT_SQLITE, bytes_of(text))
+		     : NULL;
+
+	if (!refusal)
+		return sqlite3_step(stmt);
+	tell(db, SQLITE_ABORT, refusal);
+	return SQLITE_ABORT;
+}
+
 int treaty_sqlite3_step(sqlite3_stmt *stmt)
 {
+	LIBRARY_CALL;
 	struct treaty_at *at = stmt ? at_find(sqlite3_db_handle(stmt)) : NULL;
 	struct lite_run *s = at ? find(stmt) : NULL;
 	int code;
 
 	if (!at)
-		return sqlite3_step(stmt);
+		return step_unwrapped(stmt);
 	at_error_clear(at);
 	if (sqlite3_stmt_busy(stmt)) {
 		code = next_step(s, stmt);
@@ -479,6 +497,7 @@ int treaty_sqlite3_step(sqlite3_stmt *stmt)
  * commit that was due. */
 static int end_run(sqlite3_stmt *stmt)
 {
+	LIBRARY_CALL;
 	struct lite_run *s = stmt ? find(stmt) : NULL;
 	int code = s ? s->failed : SQLITE_OK;
 	int native = sqlite3_reset(stmt);
@@ -504,12 +523,17 @@ int treaty_sqlite3_finalize(sqlite3_stmt *stmt)
 
 /* ---- the rest ---- */
 
+static void free_cells(char **const *cells)
+{
+	mem_free(&mem_heap, *cells);
+}
+
 static int give_row(sqlite3_stmt *stmt,
 		    int (*callback)(void *, int, char **, char **), void *ctx)
 {
 	int n = sqlite3_column_count(stmt);
-	char **cells = mem_array(&mem_heap, 2 * (size_t)n + 1, sizeof *cells);
-	int stop;
+	char **const cells ON_EXIT(free_cells) =
+		mem_array(&mem_heap, 2 * (size_t)n + 1, sizeof *cells);
 
 	if (!cells)
 		return SQLITE_NOMEM;
@@ -517,14 +541,20 @@ static int give_row(sqlite3_stmt *stmt,
 		cells[i] = (char *)(uintptr_t)sqlite3_column_text(stmt, i);
 		cells[n + i] = (char *)(uintptr_t)sqlite3_column_name(stmt, i);
 	}
-	stop = callback ? callback(ctx, n, cells, cells + n) : 0;
-	mem_free(&mem_heap, cells);
-	return stop ? SQLITE_ABORT : SQLITE_OK;
+	return callback && callback(ctx, n, cells, cells + n) ? SQLITE_ABORT
+							      : SQLITE_OK;
+}
+
+static void finalize_unwound(sqlite3_stmt *const *stmt)
+{
+	if (*stmt)
+		(void)treaty_sqlite3_finalize(*stmt);
 }
 
 static int exec_one(sqlite3_stmt *stmt,
 		    int (*callback)(void *, int, char **, char **), void *ctx)
 {
+	sqlite3_stmt *running ON_EXIT(finalize_unwound) = stmt;
 	int code, end;
 
 	while ((code = treaty_sqlite3_step(stmt)) == SQLITE_ROW) {
@@ -532,6 +562,7 @@ static int exec_one(sqlite3_stmt *stmt,
 		if (code != SQLITE_OK)
 			break;
 	}
+	running = NULL;
 	end = treaty_sqlite3_finalize(stmt);
 	if (code == SQLITE_DONE)
 		code = end;
@@ -544,7 +575,7 @@ int treaty_sqlite3_exec(sqlite3 *db, const char *sql,
 {
 	int code = SQLITE_OK;
 
-	if (!at_find(db))
+	if (!at_find(db) && !unprotected_is_checked(db))
 		return sqlite3_exec(db, sql, callback, ctx, errmsg);
 	if (errmsg)
 		*errmsg = NULL;
@@ -573,7 +604,8 @@ const char *treaty_sqlite3_errmsg(sqlite3 *db)
 
 	if (at && at->error.shown.code != OK)
 		return at->error.shown.message;
-	return sqlite3_errmsg(db);
+	return !at && unprotected_error(db) ? unprotected_error(db)
+					    : sqlite3_errmsg(db);
 }
 
 int treaty_sqlite3_close(sqlite3 *db)

@@ -1,3 +1,4 @@
+#include "base/os/library_call.h"
 #include "rm-agent/db/my/my.h"
 
 #include <limits.h>
@@ -78,6 +79,7 @@ static int bind_all(struct my_db *m, const struct db_stmt *stmt, size_t times,
 static int execute_bulk(struct my_db *m, MYSQL_STMT *handle, MYSQL_BIND *binds,
 			size_t times, uint64_t *affected)
 {
+	LIBRARY_CALL;
 	int rc = OK;
 
 	myclient_set_array_rows(handle, (unsigned)times);

@@ -1,3 +1,4 @@
+#include "base/os/library_call.h"
 #include "rm-agent/db/my/my.h"
 
 #include <netinet/in.h>
@@ -316,6 +317,8 @@ static bool client_pipeline(struct my_db *m, bool on)
 
 static int client_send(struct my_db *m, void *handle, MYSQL_BIND *params)
 {
+	LIBRARY_CALL;
+
 	if (mysql_stmt_param_count(handle) > 0 &&
 	    mysql_stmt_bind_param(handle, params))
 		return stmt_fail(m, handle);
@@ -327,6 +330,8 @@ static int client_send(struct my_db *m, void *handle, MYSQL_BIND *params)
 
 static int client_send_text(struct my_db *m, struct bytes text)
 {
+	LIBRARY_CALL;
+
 	if (mysql_real_query(m->conn, (const char *)text.data,
 			     (unsigned long)text.len))
 		return conn_fail(m);

@@ -306,6 +306,9 @@ static const struct pg_transport libpq_transport = {
 int db_of_pg(struct db **out, const struct mem *mem, struct pg_conn *conn,
 	     struct db_error *error)
 {
+	if (PQstatus(conn) == CONNECTION_BAD)
+		return error_set(error, E_CLOSED, DB_LOST, "", 0,
+				 PQerrorMessage(conn));
 	return db_of_pg_transport(out, mem, &libpq_transport, conn, error);
 }
 

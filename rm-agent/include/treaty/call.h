@@ -19,6 +19,8 @@
  *  - A transaction rolls back if a call that may write succeeds without a
  *    receipt, or if a callee has left work whose receipt never arrived.
  *  - A call may write unless its method is GET, HEAD or OPTIONS.
+ *  - If a header function throws, its call frees what it would have freed or
+ *    returned. A response that was not read counts as one without a receipt.
  *  - For an RPC, give the method "POST", the target "/shop.Wallet/Pay", and the
  *    status 200 or 500. gRPC wants the headers' names in lower case, and has a
  *    response's in its trailers.
@@ -95,7 +97,8 @@ enum treaty_route {
  * Starts a request, and binds *out to the thread: the caller's transaction, or
  * for a public request an object without an xid. Use it for every request. If an
  * earlier one has left a transaction bound to the thread, this call unbinds and
- * logs it, even if it then fails; it does not release that one.
+ * logs it, even if it then fails; it does not release that one. Their work may
+ * have been mixed, so that one cannot succeed, and neither gets a receipt.
  *
  * A public request may begin a transaction. Its other writes need
  * treaty_outside() on a strict handle. If its caller asks for a receipt, and so

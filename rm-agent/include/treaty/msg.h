@@ -229,7 +229,8 @@ TREATY_API void treaty_msg_free(struct treaty_msg *m);
  * All of it in one call: BEGIN, the barrier, work(ctx, conn), reserve, COMMIT,
  * submit; or ROLLBACK, abort. No local transaction may be open on the connection.
  * The message must have a producer, and a delivery by the time work returns; work
- * may call treaty_msg_add().
+ * may call treaty_msg_add(). If it throws, this ends as for an error of work's, and
+ * the exception goes on.
  *
  * TREATY_OK             committed, and it will be delivered (if the submit is
  *                       lost, the producer's answer sees to it)
@@ -401,8 +402,8 @@ struct treaty_msg_consumer {
  * add when everything that the callback uses is ready. Offered until
  * treaty_close(), by as many processes as you like, of any application: a
  * delivery goes to one of them. The callback runs on the agent's workers or in
- * treaty_process(); the same delivery never twice at a time in one process. It
- * must return: an exception or a longjmp that leaves it breaks the program.
+ * treaty_process(); the same delivery never twice at a time in one process. An
+ * exception that leaves it ends the process, and the delivery is repeated.
  * ctx is yours, and lives as long as the handle.
  *
  * TREATY_E_STATE  this handle has a consumer of that name already

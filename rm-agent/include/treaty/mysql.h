@@ -14,8 +14,12 @@
  * Rules
  * -----
  *  - The wrapper is found by the connection's address. A connection that was
- *    never wrapped gets the native call and nothing else. So does a thread
- *    without a global transaction, apart from strictness (<treaty/at.h>).
+ *    never wrapped gets the native call, and so does a thread without a global
+ *    transaction; <treaty/at.h> says which writes are refused then.
+ *  - In a global transaction, a write by a native call on a wrapped connection
+ *    fails the transaction. With Connector/C it is refused. libmysqlclient sends
+ *    it, and the transaction's error says whether it has stayed. With that
+ *    library, call treaty_open() before you connect.
  *  - When Treaty refuses or fails, the call returns non-zero (or true);
  *    mysql_errno() is TREATY_MYSQL_ERRNO, mysql_error() the sentence, and
  *    mysql_sqlstate() 40001 if another global transaction is in the way (rolled

@@ -12,8 +12,8 @@
  * Rules
  * -----
  *  - The wrapper is found by the connection's address. A connection that was
- *    never wrapped gets libpq's own call and nothing else. So does a thread
- *    without a global transaction, apart from strictness (<treaty/at.h>).
+ *    never wrapped gets libpq's own call, and so does a thread without a global
+ *    transaction; <treaty/at.h> says which writes are refused then.
  *  - BEGIN, COMMIT, ROLLBACK and SAVEPOINT are given as SQL, as ever.
  *  - The result is libpq's own. When Treaty refuses or fails, it is one with
  *    PGRES_FATAL_ERROR, and PQresultErrorMessage() and PQresultErrorField()

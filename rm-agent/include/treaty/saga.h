@@ -31,8 +31,8 @@
  *  - Services, machines and URLs may be mixed: a name that begins with http://
  *    or https:// is called by the coordinator itself (docs/guides/sagas.md).
  *  - Callbacks run on the agent's workers or in treaty_process(), one at a time
- *    for a task. They must return: an exception or a longjmp that leaves one
- *    breaks the program. treaty_close() is refused in them.
+ *    for a task. An exception that leaves one ends the process, and the call
+ *    is repeated after the restart. treaty_close() is refused in them.
  *  - Arguments are borrowed for the call; what a callback gets, until it
  *    returns. JSON is one value in UTF-8, its integers of any size.
  */

@@ -13,9 +13,9 @@
  *
  * Rules
  * -----
- *  - A connection that was never wrapped gets the native call and nothing else.
- *    So does a thread without a global transaction, apart from strictness
- *    (<treaty/at.h>). On a wrapped connection treaty_sqlite3_step() protects a
+ *  - A connection that was never wrapped gets the native call, and so does a
+ *    thread without a global transaction; <treaty/at.h> says which writes are
+ *    refused then. On a wrapped connection treaty_sqlite3_step() protects a
  *    statement whoever prepared it.
  *  - Parameters may be bound by any call of SQLite: sqlite3_bind_text64(),
  *    _zeroblob(), _value(), … are as good as the treaty_sqlite3_bind_… below.

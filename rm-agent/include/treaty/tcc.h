@@ -27,9 +27,10 @@
  *    (as it was at the registration or at the last treaty_tcc_save()), if try
  *    did not succeed.
  *  - Callbacks run on any thread: on_try on that of the call, the others on the
- *    agent's workers or in treaty_process(). They must return: an exception or
- *    a longjmp that leaves one breaks the program. treaty_close() is refused
- *    in them, and on_try does not end or unbind the transaction.
+ *    agent's workers or in treaty_process(). An exception from on_try fails the
+ *    try, and goes on to the caller. One from the others ends the process, and the
+ *    call is repeated after the restart. treaty_close() is refused in them, and
+ *    on_try does not end or unbind the transaction.
  *  - on_try runs as in treaty_outside(), because the rollback and cancel would
  *    otherwise both undo its writes on a connection that is wrapped for AT.
  *  - Arguments are borrowed for the call; what a callback gets, until it

@@ -41,6 +41,15 @@
  *    first, then open. Such a call is refused with TREATY_E_STATE.
  *  - A handle that was closed is remembered: using it is TREATY_E_CLOSED.
  *  - SIGPIPE is never raised by this library.
+ *  - A function that a call runs as its work may throw a C++ exception: that of
+ *    treaty_retry() or treaty_msg_local_…(), on_try, a header function, and the
+ *    callback of treaty_sqlite3_exec(). The call ends as after a failure, and the
+ *    exception goes on. pthread_cancel() and pthread_exit() act in the same way.
+ *    Elsewhere in the library, a cancellation waits until the call returns.
+ *  - Every other callback must return, and so must hooks and the log function. An
+ *    exception that leaves one ends the process, on the agent's threads and on
+ *    yours. The coordinator repeats an unanswered call after the restart.
+ *  - longjmp() must not leave any of them.
  */
 
 #include <treaty/build.h>
@@ -347,6 +356,9 @@ TREATY_API int treaty_begin_with(struct treaty *t,
  * It rolls back if `work` passes over a refused statement or a failed registration,
  * unless a later write succeeds.
  *
+ * If an exception or a cancellation leaves `work`, it rolls back and releases `tx`,
+ * and does not repeat. To have a conflict repeated, catch its exception in `work`.
+ *
  * In another treaty_retry(), or in a request that has joined, it only runs `work`
  * once in that transaction, and returns its code. A failure then fails the whole.
  *
@@ -354,7 +366,8 @@ TREATY_API int treaty_begin_with(struct treaty *t,
  * TREATY_E_UNKNOWN      it may have committed: do not run it again, but ask
  *                       treaty_status() about the xid that `work` saw last
  * TREATY_E_DIRTY        its rollback hangs, outlasts its timeout or was overruled,
- *                       so changes may remain; an operator must look
+ *                       or a native write was sent (<treaty/mysql.h>), so changes
+ *                       may remain; an operator must look
  * With any other code it has not committed, and never will:
  * TREATY_E_CONFLICT     the last attempt met a conflict, too
  * TREATY_E_ROLLED_BACK  it could not commit. This also replaces the first two
@@ -559,7 +572,7 @@ TREATY_API int treaty_hook_add(struct treaty *t, treaty_hook hook, void *ctx);
  * Calls that wait for an answer read and send by themselves meanwhile.
  * treaty_rollback() and treaty_commit() also run handlers while they wait, but
  * no other call does: a handler must not meet an open local transaction of its
- * own thread.
+ * own thread. As on a worker, it has no transaction bound.
  *
  * treaty_process() returns TREATY_OK, TREATY_E_AGAIN if handlers are left, or
  * TREATY_E_STATE on a handle that has threads.

@@ -711,6 +711,247 @@ static void test_only_its_cancel_undoes_a_try(void **state)
 	}
 }
 
+/* ---- writes that bypass libtreaty ---- */
+
+static struct client client_open_unwrapped(enum kind kind)
+{
+	struct client c = client_open(strict, kind);
+
+	treaty_at_unwrap(c.at);
+	c.at = NULL;
+	return c;
+}
+
+static const char *error_of(struct client *c)
+{
+	return c->kind == PG   ? treaty_PQerrorMessage(c->conn)
+	       : c->kind == MY ? treaty_mysql_error(c->conn)
+			       : treaty_sqlite3_errmsg(c->conn);
+}
+
+/* The server keeps the text only of a statement that has a name. */
+static bool run_named(struct client *c, enum call call, const char *sql)
+{
+	PGresult *r;
+	bool ran;
+
+	if (c->kind != PG || call != PREPARED)
+		return run(c, call, sql);
+	PQclear(PQexec(c->conn, "DEALLOCATE ALL"));
+	PQclear(treaty_PQprepare(c->conn, "named", sql, 0, NULL));
+	r = treaty_PQexecPrepared(c->conn, "named", 0, NULL, NULL, NULL, 0);
+	ran = PQresultStatus(r) != PGRES_FATAL_ERROR;
+	PQclear(r);
+	return ran;
+}
+
+static void cannot_commit(struct treaty_tx *tx, const char *why)
+{
+	assert_int_equal(treaty_commit(tx), TREATY_E_ROLLED_BACK);
+	if (!strstr(treaty_last_error(), why))
+		fail_msg("%s", treaty_last_error());
+	must(treaty_release(tx));
+}
+
+static void test_an_unwrapped_connection_only_reads_in_a_transaction(
+	void **state)
+{
+	(void)state;
+	for (enum kind kind = PG; kind < KINDS; kind++)
+		for (enum call call = NATIVE; call < CALLS; call++) {
+			struct client c = client_open_unwrapped(kind);
+			struct treaty_tx *tx, *outside;
+
+			assert_true(run_named(&c, call, DEBIT));
+			must(treaty_begin(strict, "pay", 30000, &tx));
+			assert_true(run_named(&c, call, READ));
+			must(treaty_outside(strict, &outside));
+			assert_true(run_named(&c, call, DEBIT));
+			must(treaty_release(outside));
+			assert_false(run(&c, call, DEBIT));
+			assert_false(run_named(&c, call, "/* a */ " DEBIT));
+			if (call == NATIVE)
+				assert_non_null(strstr(error_of(&c),
+						       "treaty_at_wrap_"));
+			cannot_commit(tx, "not wrapped");
+			assert_int_equal(client_close(&c), 40);
+		}
+}
+
+static bool run_natively(MYSQL *conn, enum call call, const char *sql)
+{
+	MYSQL_STMT *stmt;
+	bool ran;
+
+	if (call == NATIVE) {
+		ran = mysql_query(conn, sql) == 0;
+		mysql_free_result(mysql_store_result(conn));
+		return ran;
+	}
+	stmt = mysql_stmt_init(conn);
+#if !TREATY_LIBMYSQLCLIENT
+	if (call == EXEC)
+		ran = mariadb_stmt_execute_direct(stmt, sql, strlen(sql)) == 0;
+	else
+#endif
+		ran = mysql_stmt_prepare(stmt, sql, strlen(sql)) == 0 &&
+		      mysql_stmt_execute(stmt) == 0;
+	must(mysql_stmt_close(stmt));
+	return ran;
+}
+
+/* Only Connector/C lets the write be refused. */
+static void test_a_native_write_fails_its_transaction(void **state)
+{
+	(void)state;
+	for (enum call call = EXEC; call < CALLS; call++) {
+		struct client c = client_open(strict, MY);
+		struct treaty_tx *tx, *outside;
+
+		assert_true(run_natively(c.conn, call, DEBIT));
+		must(treaty_begin(strict, "pay", 30000, &tx));
+		assert_true(run_natively(c.conn, call, READ));
+		must(treaty_outside(strict, &outside));
+		assert_true(run_natively(c.conn, call, DEBIT));
+		must(treaty_release(outside));
+		passes(&c, NATIVE, DEBIT);
+		must(treaty_commit(tx));
+		must(treaty_release(tx));
+
+		must(treaty_begin(strict, "pay", 30000, &tx));
+		assert_int_equal(run_natively(c.conn, call, DEBIT),
+				 TREATY_LIBMYSQLCLIENT);
+		passes(&c, NATIVE, READ);
+		cannot_commit(tx, TREATY_LIBMYSQLCLIENT ? "changed has stayed"
+							: "it has not run");
+		assert_int_equal(client_close(&c),
+				 TREATY_LIBMYSQLCLIENT ? -20 : 10);
+	}
+}
+
+static void test_a_native_write_in_a_local_transaction_does_not_stay(
+	void **state)
+{
+	struct client c = client_open(strict, MY);
+	struct treaty_tx *tx;
+
+	(void)state;
+	must(treaty_begin(strict, "pay", 30000, &tx));
+	passes(&c, NATIVE, "BEGIN");
+	(void)run_natively(c.conn, NATIVE, DEBIT);
+	(void)run(&c, NATIVE, "COMMIT");
+	cannot_commit(tx, "it has not ");
+	assert_int_equal(client_close(&c), 100);
+}
+
+static int decline_after_a_native_debit(struct treaty_tx *tx, void *conn)
+{
+	(void)tx;
+	(void)run_natively(conn, NATIVE, DEBIT);
+	return 1;
+}
+
+static void test_a_decline_says_if_a_native_write_has_stayed(void **state)
+{
+	const struct treaty_begin_options o = { .size = sizeof o };
+	struct client c = client_open(strict, MY);
+	const int rc = treaty_retry(strict, &o, 0, decline_after_a_native_debit,
+				    c.conn);
+
+	(void)state;
+	assert_non_null(strstr(treaty_last_error(), "native call"));
+	assert_int_equal(client_close(&c), rc == TREATY_E_DIRTY ? 70 : 100);
+	assert_int_equal(rc, TREATY_LIBMYSQLCLIENT ? TREATY_E_DIRTY : 1);
+}
+
+#if !TREATY_LIBMYSQLCLIENT
+static void test_a_native_write_that_returns_rows_is_refused(void **state)
+{
+	struct client c = client_open(strict, MY);
+	struct treaty_tx *tx;
+
+	(void)state;
+	must(treaty_begin(strict, "pay", 30000, &tx));
+	/* MySQL has no RETURNING, and refuses it itself. */
+	assert_false(run_natively(c.conn, PREPARED,
+				  "DELETE FROM wallet RETURNING balance"));
+	assert_true(run_natively(c.conn, PREPARED, READ));
+	must(treaty_release(tx));
+	assert_int_equal(client_close(&c), 100);
+}
+#endif
+
+static void *debit_after_joining(void *xid)
+{
+	struct client c = client_open_unwrapped(MY);
+	struct treaty_tx *tx;
+	bool ran;
+
+	must(treaty_join(strict, xid, &tx));
+	ran = run(&c, NATIVE, DEBIT);
+	must(treaty_release(tx));
+	return client_close(&c) != 100 || ran ? xid : NULL;
+}
+
+static void test_a_bypass_after_a_join_fails_the_owners_commit(void **state)
+{
+	struct treaty_tx *tx;
+	pthread_t worker;
+	void *ran;
+
+	(void)state;
+	must(treaty_begin(strict, "pay", 30000, &tx));
+	must(pthread_create(&worker, NULL, debit_after_joining,
+			    (void *)(uintptr_t)treaty_xid(tx)));
+	must(pthread_join(worker, &ran));
+	assert_null(ran);
+	cannot_commit(tx, "bypassed libtreaty");
+}
+
+static void test_an_xa_connection_writes_only_in_its_branch(void **state)
+{
+	const struct treaty_xa_options o = { .weak_durability = true };
+
+	(void)state;
+	for (enum kind kind = PG; kind <= MY; kind++) {
+		struct client c = client_open(strict, kind);
+		struct treaty_tx *tx;
+		struct treaty_xa *xa;
+
+		assert_int_equal(client_close(&c), 100);
+		must(treaty_xa_connect(strict, c.dsn, &o, &xa));
+		c.conn = kind == PG ? (void *)treaty_xa_pg(xa)
+				    : (void *)treaty_xa_mysql(xa);
+		must(treaty_begin(strict, "pay", 30000, &tx));
+		assert_false(run(&c, NATIVE, DEBIT));
+		cannot_commit(tx, "not wrapped");
+		must(treaty_begin(strict, "pay", 30000, &tx));
+		must(treaty_xa_start(xa));
+		passes(&c, NATIVE, DEBIT);
+		run_past_treaty(&c, DEBIT);
+		must(treaty_xa_end_one_phase(xa));
+		must(treaty_commit(tx));
+		must(treaty_release(tx));
+		treaty_xa_close(xa);
+		assert_int_equal(sql_ask(c.dsn, READ), 40);
+	}
+}
+
+static void test_a_failed_connection_is_not_wrapped(void **state)
+{
+	char dsn[500];
+	struct treaty_at *at;
+	PGconn *conn;
+
+	(void)state;
+	(void)snprintf(dsn, sizeof dsn, "%s_typo", servers.postgresql);
+	conn = PQconnectdb(dsn);
+	assert_int_equal(treaty_at_wrap_pg(strict, conn, NULL, &at),
+			 TREATY_E_CLOSED);
+	assert_non_null(strstr(treaty_last_error(), "_typo\" does not exist"));
+	PQfinish(conn);
+}
+
 /* Rows that an UPDATE without an effect reports: phase two's settings count it. */
 static uint64_t rows_affected_in_xa(struct treaty *t)
 {
@@ -814,6 +1055,22 @@ int main(void)
 		cmocka_unit_test(
 			test_an_outside_write_runs_if_its_rows_are_unknown),
 		cmocka_unit_test(test_only_its_cancel_undoes_a_try),
+		cmocka_unit_test(
+			test_an_unwrapped_connection_only_reads_in_a_transaction),
+		cmocka_unit_test(test_a_native_write_fails_its_transaction),
+		cmocka_unit_test(
+			test_a_native_write_in_a_local_transaction_does_not_stay),
+		cmocka_unit_test(
+			test_a_decline_says_if_a_native_write_has_stayed),
+#if !TREATY_LIBMYSQLCLIENT
+		cmocka_unit_test(
+			test_a_native_write_that_returns_rows_is_refused),
+#endif
+		cmocka_unit_test(
+			test_a_bypass_after_a_join_fails_the_owners_commit),
+		cmocka_unit_test(
+			test_an_xa_connection_writes_only_in_its_branch),
+		cmocka_unit_test(test_a_failed_connection_is_not_wrapped),
 		cmocka_unit_test(test_the_servers_settings_hold),
 	};
 

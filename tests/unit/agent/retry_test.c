@@ -259,6 +259,44 @@ static void test_a_request_unbinds_what_the_last_one_left(void **state)
 	assert_int_equal(treaty_release(outside), OK);
 }
 
+static void test_requests_that_share_a_thread_get_no_receipts(void **state)
+{
+	const char *requests[][5] = {
+		{ "TX-XID", "fake:1:7", "TX-Call", TOKEN },
+		{ "TX-XID", "fake:1:8", "TX-Call", TOKEN },
+		{ "TX-XID", "fake:1:9", "TX-Call", TOKEN },
+	};
+	char header[TREATY_HEADER_MAX + 1] = "";
+	struct treaty_tx *tx[3];
+
+	(void)state;
+	for (size_t i = 0; i < 2; i++)
+		assert_int_equal(
+			treaty_serve_start(t, TREATY_ROUTE_JOINS, "PUT", "/pay",
+					   get, (void *)requests[i], &tx[i]),
+			OK);
+	for (size_t i = 0; i < 2; i++) {
+		assert_int_equal(treaty_serve_end(tx[i], 200, put, header),
+				 500);
+		assert_non_null(strstr(treaty_last_error(), "treaty_unbind()"));
+		assert_string_equal(header, "");
+	}
+	/* With treaty_unbind() both get theirs. */
+	for (size_t i = 1; i < 3; i++) {
+		assert_int_equal(
+			treaty_serve_start(t, TREATY_ROUTE_JOINS, "PUT", "/pay",
+					   get, (void *)requests[i], &tx[i]),
+			OK);
+		assert_ptr_equal(treaty_unbind(t), tx[i]);
+	}
+	for (size_t i = 1; i < 3; i++) {
+		header[0] = '\0';
+		assert_int_equal(treaty_serve_end(tx[i], 200, put, header),
+				 200);
+		assert_non_null(strstr(header, TOKEN));
+	}
+}
+
 static void test_a_request_with_a_bad_xid_is_refused(void **state)
 {
 	const char *requests[][5] = {
@@ -310,6 +348,7 @@ int main(void)
 		TEST(test_only_outside_work_escapes_an_attempt),
 		TEST(test_an_inner_retry_joins_and_fails_the_outer_one),
 		TEST(test_a_request_unbinds_what_the_last_one_left),
+		TEST(test_requests_that_share_a_thread_get_no_receipts),
 		TEST(test_a_request_with_a_bad_xid_is_refused),
 		TEST(test_a_call_that_has_not_ended_stops_the_commit),
 	};

@@ -37,7 +37,8 @@
  * Rules
  * -----
  *  - Only the consumer's own thread calls on_event, also for redeliveries, so the
- *    handler may own a database connection.
+ *    handler may own a database connection. An exception that leaves it ends the
+ *    process, and the event is repeated after the restart.
  *  - Delivery is at least once: a crash or a lost acknowledgement repeats an event. The
  *    barrier suppresses the duplicate.
  *  - An event is acknowledged only after the handler has succeeded or the coordinator

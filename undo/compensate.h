@@ -89,6 +89,9 @@ struct statement {
 	/* A DELETE from a table without a key. One of several rows may match too many;
  * then roll back, and write row by row. */
 	bool by_values;
+	/* The table, if it writes values that an operator has typed, or a row of which the operator
+	 * gave only some columns. The database must check it strictly. */
+	const struct table *typed;
 };
 
 /*
@@ -176,7 +179,8 @@ MUST_CHECK int plan_refers(struct plan *p, const struct referrer *r,
  * With "recompute":true, the "values" are those of "back". If the row has changed since, and
  * after plan_allow_recompute(), the same columns are computed from the row as it is now.
  *
- * Values are written as the difference shows them. "seen" is the fingerprint in
+ * Values are written as the difference shows them; one that typed_judge() refuses is
+ * E_INVALID. "seen" is the fingerprint in
  * the difference; if given and the row looks different by now, the row stays
  * dirty. Rows that are not dirty are not touched by any of this; a current choice
  * that the undo would override is E_INVALID. A row named here
@@ -217,8 +221,8 @@ bool plan_is_rebased(const struct plan *p, size_t table, const struct row *key);
  * `reason` is borrowed, and escaped for JSON. */
 void plan_doubt_table(struct plan *p, size_t table, const char *reason);
 
-/* After plan_check(): appends where the undo deviates from the record or from the operator's
- * preview, for the history. It names tables, and no values. */
+/* After plan_check(): appends where the undo deviates from the record, for the history. Of an
+ * operator's values it gives the numbers, and only the names of other columns. */
 void plan_put_notes(const struct plan *p, struct buf *out);
 
 /*
@@ -239,9 +243,36 @@ void plan_put_notes(const struct plan *p, struct buf *out);
  */
 MUST_CHECK int plan_check(struct plan *p, struct buf *difference);
 
-/* Whether every row is as it was before the branch. For a plan that was made and
- * read anew, behind the last write. */
-bool plan_is_undone(const struct plan *p);
+/* That difference again, also after a resolution has decided its rows. Appends nothing if no
+ * row was dirty. Returns the buffer's error. */
+MUST_CHECK int plan_put_difference(const struct plan *p, struct buf *out);
+
+/* Adds to a difference, unless it is empty: "dialect"; "read_at", unless `wall_ms` is 0;
+ * "restored", with the "count" and the first "rows" that are undone in any case; and, if there
+ * is room, "tables" with the columns of those with dirty rows. Returns the buffer's error. */
+MUST_CHECK int plan_complete_report(const struct plan *p, struct buf *report,
+				    uint64_t wall_ms);
+
+/* A value that an operator has typed. */
+struct typed_cell {
+	const struct table *table;
+	const struct column *column;
+	struct value value;
+	/* What the plan `reread` found in its place, and whether it found the row. */
+	struct value stored;
+	bool found;
+};
+
+/* After plan_check(): calls `each` for every typed value, until it returns an error. `reread` is
+ * a plan that was made and read anew after the last write, or NULL. */
+MUST_CHECK int plan_each_typed(const struct plan *p, const struct plan *reread,
+			       int (*each)(void *ctx,
+					   const struct typed_cell *),
+			       void *ctx);
+
+/* Whether every row is as it was before the branch, unless an operator has decided otherwise
+ * in `undo`. For a plan that was made and read anew, behind the last write of `undo`. */
+bool plan_is_undone(const struct plan *p, const struct plan *undo);
 
 /* For such a plan: whether a column.conditional holds a time that a trigger has set
  * during `undo`, the plan that wrote the rows. */

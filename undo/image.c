@@ -251,8 +251,7 @@ static void put_column(struct buf *out, const struct table *t, size_t i,
 	buf_put_char(out, '}');
 }
 
-static void put_key(struct buf *out, const struct table *t,
-		    const struct row *row)
+void row_put_key(struct buf *out, const struct table *t, const struct row *row)
 {
 	for (size_t i = 0; i < t->n_key; i++) {
 		const struct column *column = &t->columns[t->key[i]];
@@ -287,7 +286,7 @@ void row_difference_of_copy(struct buf *out, const struct table *t, uint64_t id,
 	if (t->n_key == 0)
 		buf_printf(out, "\"row\":\"%016llx\"", (unsigned long long)id);
 	else if (any)
-		put_key(out, t, any);
+		row_put_key(out, t, any);
 	buf_put_char(out, '}');
 	put_state(out, "before", before);
 	put_state(out, "after", after);

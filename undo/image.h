@@ -97,4 +97,7 @@ void row_difference_of_copy(struct buf *out, const struct table *t, uint64_t id,
 			    const struct row *before, const struct row *after,
 			    const struct row *now);
 
+/* The members of such a "key". */
+void row_put_key(struct buf *out, const struct table *t, const struct row *row);
+
 #endif

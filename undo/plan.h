@@ -64,6 +64,8 @@ struct subject {
 	/* VERDICT_SET: */
 	const struct row *target; /* NULL: it shall not be there */
 	const bool *given;        /* columns to insert; NULL: all */
+	/* The given columns whose values the row is not known to have held; NULL: none. */
+	const bool *typed;
 };
 
 struct touches {
@@ -133,6 +135,8 @@ MUST_CHECK int plan_rebase(struct plan *p, struct subject *s);
  * row's. E_INVALID: one of them cannot be computed. E_NOMEM. */
 MUST_CHECK int plan_give_back(struct plan *p, const struct subject *s,
 			      const bool *given, struct value *values);
+/* Whether a report of dirty rows has this one. */
+bool plan_is_listed(const struct subject *s);
 /* Changes when a dirty row changes, or when another row becomes dirty. */
 uint64_t plan_dirty_fingerprint(const struct plan *p);
 /* Of a dirty row: ,"back":{…} (compensate.h). Unless "back" has exactly the numeric

@@ -171,14 +171,15 @@ void plan_judge(struct plan *p)
 	plan_skip_detours(p);
 }
 
-bool plan_is_undone(const struct plan *p)
+bool plan_is_undone(const struct plan *p, const struct plan *undo)
 {
 	for (size_t i = 0; i < p->record->n_tables; i++)
 		for (size_t k = 0; k < p->tables[i].n; k++) {
 			const struct subject *s = p->tables[i].subjects[k];
 
 			/* Other sessions may add copies at any time. */
-			if (s->stack && !s->first->before)
+			if ((s->stack && !s->first->before) ||
+			    undo->tables[i].subjects[k]->verdict == VERDICT_SET)
 				continue;
 			if (s->verdict != VERDICT_DONE &&
 			    !has_before_image(p, s))
@@ -267,7 +268,7 @@ static void put_dirty(struct buf *out, const struct plan *p,
 static bool list_row(struct buf *out, const struct plan *p,
 		     const struct subject *s, bool first, bool values)
 {
-	enum { TAIL_MAX = 64 }; /* the members after "rows" */
+	enum { TAIL_MAX = 192 }; /* the members after "rows" */
 	const size_t start = out->len;
 
 	if (buf_error(out) != OK)
@@ -289,7 +290,7 @@ static bool is_unresolved(const struct subject *s)
 
 /* An incomplete resolution writes nothing, and the next one replaces it. The difference
  * therefore lists the rows that it covered, too. */
-static bool is_listed(const struct subject *s)
+bool plan_is_listed(const struct subject *s)
 {
 	return is_unresolved(s) ||
 	       (s->reason &&
@@ -323,7 +324,7 @@ uint64_t plan_dirty_fingerprint(const struct plan *p)
 		for (size_t k = 0; k < p->tables[i].n; k++) {
 			const struct subject *s = p->tables[i].subjects[k];
 
-			if (is_listed(s))
+			if (plan_is_listed(s))
 				hash = hash_u64(hash_u64(hash, k),
 						state_hash(p, s));
 		}
@@ -342,7 +343,7 @@ static void put_difference(struct buf *out, const struct plan *p, size_t dirty)
 		for (size_t k = 0; k < p->tables[i].n; k++) {
 			const struct subject *s = p->tables[i].subjects[k];
 
-			if (!is_listed(s))
+			if (!plan_is_listed(s))
 				continue;
 			full = full || shown == SHOWN_MAX ||
 			       !list_row(out, p, s, shown == 0, true);
@@ -361,6 +362,15 @@ static void put_difference(struct buf *out, const struct plan *p, size_t dirty)
 			   "\",\"seen\":\"%016" PRIx64 "\"",
 			   unlisted, plan_dirty_fingerprint(p));
 	buf_put_char(out, '}');
+}
+
+int plan_put_difference(const struct plan *p, struct buf *out)
+{
+	const size_t n = count_rows(p, plan_is_listed);
+
+	if (n > 0)
+		put_difference(out, p, n);
+	return buf_error(out);
 }
 
 /* ---- repairs ---- */
@@ -424,10 +434,7 @@ int plan_check(struct plan *p, struct buf *difference)
 	n = count_rows(p, is_unresolved);
 	if (n == 0)
 		return begin_writing(p);
-	if (difference) {
-		put_difference(difference, p, count_rows(p, is_listed));
-		if (buf_error(difference) != OK)
-			return buf_error(difference);
-	}
+	if (difference && plan_put_difference(p, difference) != OK)
+		return buf_error(difference);
 	return E_DIRTY;
 }

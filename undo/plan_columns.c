@@ -1,4 +1,5 @@
 #include "undo/plan.h"
+#include "undo/typed_value.h"
 
 /*
  * Undoes an UPDATE column by column, for the tables of the setting undo_columns. The row's
@@ -128,6 +129,68 @@ static void put_rows(struct buf *out, const struct plan *p, size_t table,
 	buf_put_text(out, behind);
 }
 
+static bool is_number(struct value v)
+{
+	return v.type == VALUE_INT || v.type == VALUE_NUMBER ||
+	       v.type == VALUE_FLOAT;
+}
+
+/* "wrote shop.wallet (id = 1): balance 77 -> 137, note". A text may be a secret. */
+static void put_written_row(struct buf *out, const struct table *t,
+			    const struct subject *s)
+{
+	const char *between = ": ";
+
+	buf_printf(out, "%s%s ", out->len > 0 ? "; " : "",
+		   s->now ? "wrote" : "inserted");
+	table_put_name(out, t);
+	for (size_t i = 0; i < t->n_key; i++) {
+		buf_put_text(out, i ? ", " : " (");
+		buf_put(out, t->columns[t->key[i]].name);
+		buf_put_text(out, " = ");
+		typed_put_excerpt(out, row_key(t, s->key, i));
+	}
+	buf_put_text(out, t->n_key > 0 ? ")" : "");
+	for (size_t i = 0; i < t->n_columns; i++) {
+		const struct value v = s->target->values[i];
+		const struct value old =
+			s->now ? s->now->values[i] : (struct value){ 0 };
+
+		if (!s->given[i] || table_is_key(t, i) ||
+		    t->columns[i].stamped || (s->now && value_equal(old, v)))
+			continue;
+		buf_put_text(out, between);
+		buf_put(out, t->columns[i].name);
+		between = ", ";
+		if (!is_number(v) && !is_number(old))
+			continue;
+		buf_put_char(out, ' ');
+		if (s->now) {
+			typed_put_excerpt(out, old);
+			buf_put_text(out, " -> ");
+		}
+		typed_put_excerpt(out, v);
+	}
+}
+
+static void put_written(const struct plan *p, struct buf *out)
+{
+	enum { ROWS_MAX = 8 };
+	size_t n = 0;
+
+	for (size_t i = 0; i < p->record->n_tables; i++)
+		for (size_t k = 0; k < p->tables[i].n; k++) {
+			const struct subject *s = p->tables[i].subjects[k];
+
+			if (s->verdict == VERDICT_SET && s->given &&
+			    !row_equal(p->tables[i].was, s->now, s->target) &&
+			    n++ < ROWS_MAX)
+				put_written_row(out, p->tables[i].was, s);
+		}
+	if (n > ROWS_MAX)
+		buf_printf(out, "; wrote %zu more rows", n - ROWS_MAX);
+}
+
 void plan_put_notes(const struct plan *p, struct buf *out)
 {
 	for (size_t i = 0; i < p->record->n_tables; i++) {
@@ -150,4 +213,5 @@ void plan_put_notes(const struct plan *p, struct buf *out)
 			 "the new values were computed again for ",
 			 ", changed since the report");
 	}
+	put_written(p, out);
 }

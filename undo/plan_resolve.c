@@ -1,6 +1,7 @@
 #include "base/hash.h"
 #include "undo/json.h"
 #include "undo/plan.h"
+#include "undo/typed_value.h"
 
 #include <cjson/cJSON.h>
 #include <inttypes.h>
@@ -20,7 +21,7 @@ struct decision {
 	bool stale; /* the operator saw another row than there is now */
 	bool recomputed;
 	const struct row *target;
-	const bool *given;
+	const bool *given, *typed;
 };
 
 static int malformed(struct buf *why, const char *what, const char *name)
@@ -184,16 +185,57 @@ static int get_cell(const struct plan *p, const struct subject *s,
 	if (c->generated && !table_is_key(t, at))
 		return malformed(why, "a generated column cannot be written: ",
 				 node->string);
-	if (v.type == VALUE_NULL && !c->nullable)
-		return malformed(why,
-				 "null in a NOT NULL column: ", node->string);
 	values[at] = v;
 	given[at] = true;
 	return OK;
 }
 
+static bool has_value(const struct row *row, size_t column, struct value v)
+{
+	return row && value_equal(row->values[column], v);
+}
+
+/* Finds and judges the values that the operator has typed. A revert also has a version or a
+ * time, which a trigger may set again. */
+static int find_typed(struct plan *p, struct decision *d, bool reverts,
+		      struct buf *why)
+{
+	const struct subject *s = d->subject;
+	const struct table *t = p->tables[s->table].was;
+	bool *typed = arena_array(p->arena, t->n_columns, sizeof *typed);
+
+	for (size_t i = 0; typed && i < t->n_columns; i++) {
+		const struct column *c = &t->columns[i];
+		const struct value v = d->target->values[i];
+		enum typed_verdict verdict;
+		struct buf name;
+
+		if (!d->given[i] || table_is_key(t, i) ||
+		    (reverts && c->stamped) || has_value(s->now, i, v) ||
+		    has_value(s->first->before, i, v) ||
+		    has_value(s->last->after, i, v))
+			continue;
+		verdict = typed_judge(t->dialect, c, v);
+		if (s->stack && verdict == TYPED_UNCHECKED)
+			return malformed(
+				why,
+				"a row without a key cannot be read back to check its values; insert it by hand, then keep it",
+				"");
+		typed[i] = true;
+		d->typed = s->stack ? NULL : typed;
+		if (verdict <= TYPED_UNCHECKED)
+			continue;
+		buf_init(&name, &p->arena->as_mem);
+		table_put_name(&name, t);
+		if (why)
+			typed_put_refusal(why, buf_bytes(&name), c, v, verdict);
+		return E_INVALID;
+	}
+	return typed ? OK : E_NOMEM;
+}
+
 /* Start from the present row, or from the bare key. */
-static int get_values(struct plan *p, const cJSON *node, bool recompute,
+static int get_values(struct plan *p, const cJSON *node, bool reverts,
 		      struct decision *d, struct buf *why)
 {
 	const struct subject *s = d->subject;
@@ -219,7 +261,8 @@ static int get_values(struct plan *p, const cJSON *node, bool recompute,
 		if (rc != OK)
 			return rc;
 	}
-	if (recompute && d->stale && s->verdict == VERDICT_DIRTY) {
+	if (reverts && p->may_recompute && d->stale &&
+	    s->verdict == VERDICT_DIRTY) {
 		int rc = plan_give_back(p, s, given, values);
 
 		if (rc == E_NOMEM)
@@ -230,7 +273,7 @@ static int get_values(struct plan *p, const cJSON *node, bool recompute,
 	/* Texts are borrowed from the JSON until here; this copies them. */
 	d->target = row_copy(p->arena, t, values);
 	d->given = given;
-	return d->target ? OK : E_NOMEM;
+	return d->target ? find_typed(p, d, reverts, why) : E_NOMEM;
 }
 
 static void choose(struct decision *d)
@@ -297,10 +340,8 @@ static int get_decision(struct plan *p, const cJSON *node, struct decision *d,
 			why,
 			"a row without a key takes no \"values\"; change it by hand, then keep it",
 			"");
-	return get_values(p, values,
-			  p->may_recompute &&
-				  cJSON_IsTrue(member(node, "recompute")),
-			  d, why);
+	return get_values(p, values, cJSON_IsTrue(member(node, "recompute")), d,
+			  why);
 }
 
 static bool awaits_decision(const struct subject *s)
@@ -336,6 +377,7 @@ static void decide(const struct decision *d)
 	s->verdict = d->choice == CHOICE_UNDO ? VERDICT_REPAIR : VERDICT_SET;
 	s->target = d->target;
 	s->given = d->given;
+	s->typed = d->typed;
 	s->recomputed = d->recomputed;
 	if (s->stack && d->choice == CHOICE_UNDO) {
 		s->verdict = VERDICT_SET;
@@ -502,6 +544,41 @@ int plan_target(struct plan *p, size_t table, const struct row *key,
 		values[i] = (s->given[i] ? s->target : s->key)->values[i];
 	*out = row_copy(p->arena, t, values);
 	return *out ? OK : E_NOMEM;
+}
+
+int plan_each_typed(const struct plan *p, const struct plan *reread,
+		    int (*each)(void *ctx, const struct typed_cell *),
+		    void *ctx)
+{
+	int rc = OK;
+
+	for (size_t i = 0; i < p->record->n_tables; i++) {
+		const struct table *t = p->tables[i].was;
+
+		for (size_t k = 0; k < p->tables[i].n; k++) {
+			const struct subject *s = p->tables[i].subjects[k];
+			const struct row *now =
+				reread ? reread->tables[i].subjects[k]->now
+				       : NULL;
+
+			for (size_t c = 0;
+			     rc == OK && s->typed && c < t->n_columns; c++) {
+				struct typed_cell cell = {
+					.table = t,
+					.column = &t->columns[c],
+					.found = now != NULL
+				};
+
+				if (s->verdict != VERDICT_SET || !s->typed[c])
+					continue;
+				cell.value = s->target->values[c];
+				if (now)
+					cell.stored = now->values[c];
+				rc = each(ctx, &cell);
+			}
+		}
+	}
+	return rc;
 }
 
 int plan_resolve(struct plan *p, struct bytes json, struct buf *why)

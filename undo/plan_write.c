@@ -299,12 +299,16 @@ int plan_next_write(struct plan *p, size_t rows, struct statement *out)
 		return E_NOMEM;
 	p->touch = at;
 	times = is_update(p) && !joint ? n : 1;
-	*out = (struct statement){ buf_bytes(&p->sql.text),
-				   p->sql.params,
-				   p->sql.n / times,
-				   n,
-				   times,
-				   is_correction(p),
-				   t->was->n_key == 0 && !first.to };
+	*out = (struct statement){
+		buf_bytes(&p->sql.text),
+		p->sql.params,
+		p->sql.n / times,
+		n,
+		times,
+		is_correction(p),
+		t->was->n_key == 0 && !first.to,
+		first.given && (first.subject->typed || !first.from) ? t->was
+								     : NULL
+	};
 	return OK;
 }

@@ -346,6 +346,7 @@ struct request {
 	 * in this step, before its rows are durable. The caller stores a forced row behind
 	 * them, and reports nothing until that is durable. */
 	bool in_bulk;
+	bool replay; /* RETRY: of a dead letter, and audited as such */
 	/* SUBSCRIBE, UNSUBSCRIBE: .name is the topic; .resource the target. The
 	 * same subscriber again replaces its target. UNSUBSCRIBE of one that is
 	 * not there: E_NOTFOUND. */

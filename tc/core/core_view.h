@@ -6,6 +6,7 @@
  * results are borrowed until the next step.
  */
 
+#include "base/command.h"
 #include "base/status.h"
 #include "base/trace_context.h"
 #include "tc/core/parts/gtx_filter.h"
@@ -22,7 +23,11 @@ enum next_event {
 	NEXT_CHECK,    /* who knows is asked whether a message was committed */
 	NEXT_DELIVERY, /* a delay is over */
 	NEXT_ANSWER,   /* what has not answered by then counts as silent */
+	NEXT_WAKE,     /* a saga's sleep ends */
 };
+
+enum skippable { SKIPPABLE_NOTHING, SKIPPABLE_STEP, SKIPPABLE_COMPENSATION };
+enum cancellable { CANCELLABLE_NOTHING, CANCELLABLE_ALL, CANCELLABLE_REST };
 
 struct gtx_view {
 	uint64_t number;
@@ -61,6 +66,8 @@ struct gtx_view {
 	/* Branches that were given up, while others are still open. */
 	size_t n_given_up;
 	size_t n_skipped; /* a saga's steps that an operator has skipped */
+	enum skippable can_skip;     /* of a saga that hangs or is late */
+	enum cancellable can_cancel; /* of a scheduled message */
 	/* Steps of a saga that wait for an answer from outside; if there are
 	 * any, the one whose time is over first. */
 	size_t n_awaited;
@@ -82,7 +89,9 @@ struct branch_view {
 	uint64_t next_due_ms; /* from now; UINT64_MAX: nothing is due */
 	bool in_flight;       /* a command waits for its answer */
 	struct bytes last_error;
-	struct bytes detail; /* JSON, of a dirty row; empty if none */
+	struct bytes detail;        /* JSON, of a dirty row; empty if none */
+	enum resolution resolution; /* that waits for its agent, with .values */
+	struct bytes values;
 	const struct bytes *lock_keys;
 	size_t n_lock_keys;
 	struct bytes participant;

@@ -36,7 +36,8 @@ struct gtx_facts {
 	struct bytes error;            /* last error, branches aside */
 	struct saga_waits waits;
 	bool outlasts_deadline; /* a saga retries a step, and its deadline is suspended */
-	size_t skipped;     /* a saga's steps that an operator has skipped */
+	size_t skipped; /* a saga's steps that an operator has skipped */
+	enum skippable failing; /* what a skip would pass over */
 	struct lane *asked; /* the participant it waits for, branches aside */
 	struct lane
 		*hindered; /* that of a saga's step that fails or is stuck */

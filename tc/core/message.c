@@ -288,6 +288,19 @@ static bool nothing_is_due(const struct core *c, const struct gtx *g)
 	return g->n_open == g->n_branches;
 }
 
+enum cancellable message_cancellable(const struct core *c, const struct gtx *g)
+{
+	if (g->kind != KIND_MESSAGE || !gtx_deciding_commit(g->status) ||
+	    g->rest_cancelled)
+		return CANCELLABLE_NOTHING;
+	LIST_EACH(node, &g->branches)
+		if (!branch_finished(branch_at(node)->status) &&
+		    delivery_rest_ms(c, branch_at(node)) > 0)
+			return nothing_is_due(c, g) ? CANCELLABLE_ALL
+						    : CANCELLABLE_REST;
+	return CANCELLABLE_NOTHING;
+}
+
 static int cancel(struct core *c, struct gtx *g, const struct request *rq)
 {
 	struct bytes why = request_why(c, rq);

@@ -16,6 +16,9 @@ extern const struct kind_hooks message_kind;
 MUST_CHECK int handle_reserve(struct core *c, const struct request *rq);
 MUST_CHECK int handle_cancel(struct core *c, const struct request *rq);
 
+/* What a cancellation would still drop of a submitted message. */
+enum cancellable message_cancellable(const struct core *c, const struct gtx *g);
+
 /* A full backlog or share refused one of its deliveries. */
 void message_refused(struct core *c, struct gtx *g);
 

@@ -141,6 +141,10 @@ int handle_retry(struct core *c, const struct request *rq)
 	b = rq->branch ? branch_find(c, rq->branch) : NULL;
 	if (rq->branch && (!b || b->gtx != g))
 		return operate_refuse(c, rq, g, E_NOTFOUND, NULL);
+	if (rq->replay && b && branch_finished(b->status))
+		return operate_refuse(
+			c, rq, g, E_STATE,
+			"this delivery was force-completed, and cannot be replayed");
 	if (g->stopped.len > 0 || (b && branch_is_stopped(b)))
 		return operate_refuse(c, rq, g, E_STATE,
 				      "it is paused: resume it first");
@@ -168,13 +172,6 @@ int handle_retry(struct core *c, const struct request *rq)
 
 /* ---- resolve ---- */
 
-static const char *resolution_name(enum resolution r)
-{
-	return r == RESOLVE_USE_UNDO       ? "restore the before image"
-	       : r == RESOLVE_KEEP_CURRENT ? "keep the current rows"
-					   : "write the given values";
-}
-
 static int stage_resolve(struct core *c, struct branch *b,
 			 const struct request *rq, struct bytes values,
 			 enum gtx_status next)
@@ -199,7 +196,7 @@ static int stage_resolve(struct core *c, struct branch *b,
 			       .text = fx_printf(
 				       &c->fx,
 				       "branch %" PRIu64 " resolved: %s%s%.*s",
-				       b->id, resolution_name(rq->resolution),
+				       b->id, resolution_words(rq->resolution),
 				       why.len ? ": " : "", (int)why.len,
 				       (const char *)why.data),
 		       });

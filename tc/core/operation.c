@@ -38,6 +38,10 @@ uint64_t gtx_revision(const struct gtx *g)
 			h = hash_u64(h, (uint64_t)branch_shown(b));
 		if (t->n_released > 0)
 			h = hash_u64(h, t->n_released);
+		if (t->detail.len > 0)
+			h = hash_bytes(h, t->detail);
+		if (t->values.len > 0)
+			h = hash_bytes(h, t->values);
 	}
 	if (g->hooks->revision)
 		h = g->hooks->revision(g, h);
@@ -63,6 +67,7 @@ bool is_operated(const struct request *rq)
 	switch (rq->type) {
 	case RQ_COMMIT:
 	case RQ_ROLLBACK:
+	case RQ_CANCEL:
 	case RQ_RETRY:
 	case RQ_RESOLVE:
 	case RQ_SAGA_MOVE:
@@ -146,10 +151,18 @@ struct bytes request_why(struct core *c, const struct request *rq)
 
 /* ---- what it would do ---- */
 
+const char *resolution_words(enum resolution r)
+{
+	return r == RESOLVE_USE_UNDO       ? "restore the before image"
+	       : r == RESOLVE_KEEP_CURRENT ? "keep the current rows"
+					   : "write the given values";
+}
+
 struct sentences {
 	struct core *c;
 	struct json json;
 	size_t n;
+	bool retries; /* the request is RQ_RETRY */
 };
 
 static void say(struct sentences *s, struct bytes text)
@@ -178,6 +191,9 @@ static void say_row(struct sentences *s, const struct row *row,
 	const struct branch *b =
 		row->table == ROW_BRANCH ? branch_find(s->c, row->id) : NULL;
 
+	/* The statuses of a retried delivery all say that a commit has failed. */
+	if (s->retries && (b ? b->mode == MODE_MSG : g->kind == KIND_MESSAGE))
+		return;
 	if (b && branch_row_status(b) != row->status)
 		say(s, fx_printf(fx, "branch %" PRIu64 ": %s -> %s", b->id,
 				 branch_status_name(branch_row_status(b)),
@@ -206,6 +222,28 @@ static bool sets_off(const struct request *rq, const struct branch *b)
 	return branch_is_stopped(b) && !branch_hung(b->status);
 }
 
+static void say_delivery(struct sentences *s, const struct request *rq,
+			 const struct branch *b, bool commit)
+{
+	struct fx *fx = &s->c->fx;
+	const struct bytes name = resource_label(b->job.lane->resource);
+	/* A retry of this one branch does not wait for the delay. */
+	const bool delayed = delivery_rest_ms(s->c, b) > 0 &&
+			     !(rq->type == RQ_RETRY && rq->branch);
+	struct bytes fate = !commit   ? BYTES("will be dropped")
+			    : delayed ? BYTES("will be sent, after its delay")
+			    : b->job.attempts > 0 || branch_hung(b->status)
+				    ? BYTES("will be attempted again")
+				    : BYTES("will be sent");
+
+	if (commit && lane_lacks_agent(b->job.lane))
+		fate = FX_LINE(fx, BYTES("waits for "),
+			       warning_agent_of(s->c, b->job.lane),
+			       BYTES(": none is connected"));
+	say(s, FX_LINE(fx, BYTES("delivery "), fx_number(fx, b->id),
+		       BYTES(" to "), name, BYTES(" "), fate));
+}
+
 /* What becomes of its branches, where no row of theirs says so. */
 static void say_branches(struct sentences *s, const struct request *rq,
 			 const struct answer *a, const struct gtx *g)
@@ -224,6 +262,17 @@ static void say_branches(struct sentences *s, const struct request *rq,
 
 		if (!sets_off(rq, b))
 			continue;
+		if (b->mode == MODE_MSG) {
+			say_delivery(s, rq, b, commit);
+			continue;
+		}
+		if (b->resolution != RESOLVE_NONE)
+			say(s,
+			    fx_printf(
+				    &s->c->fx,
+				    "branch %" PRIu64
+				    ": the waiting resolution will be applied: %s",
+				    b->id, resolution_words(b->resolution)));
 		if (lane_lacks_agent(b->job.lane)) {
 			struct bytes agent =
 				warning_agent_of(s->c, b->job.lane);
@@ -240,12 +289,10 @@ static void say_branches(struct sentences *s, const struct request *rq,
 			continue;
 		}
 		say(s, fx_printf(&s->c->fx,
-				 "branch %" PRIu64 ", %s on %.*s, will be %s%s",
+				 "branch %" PRIu64 ", %s on %.*s, will be %s",
 				 b->id, branch_mode_name((int)b->mode),
 				 (int)name.len, (const char *)name.data,
-				 commit ? "committed" : "rolled back",
-				 delivery_rest_ms(s->c, b) ? ", after its delay"
-							   : ""));
+				 commit ? "committed" : "rolled back"));
 	}
 }
 
@@ -285,6 +332,13 @@ static void put_changes(struct sentences *s, const struct operation *op,
 	struct fx *fx = &s->c->fx;
 
 	json_array(&s->json, "changes");
+	if (g && a->err == OK && op->rq->type == RQ_RESOLVE &&
+	    branch_find(s->c, op->rq->branch)->mode == MODE_AT)
+		say(s,
+		    fx_printf(
+			    fx,
+			    "the rest of the transaction is still rolled back: the resolution decides only the dirty rows of branch %" PRIu64,
+			    op->rq->branch));
 	for (size_t i = op->mark; g && i < fx->n; i++) {
 		const struct effect e = fx->items[i];
 
@@ -319,7 +373,7 @@ static void put_state(struct json *j, const char *key, enum gtx_status status,
 static struct bytes change_of(struct core *c, const struct operation *op,
 			      const struct answer *a, const struct gtx *g)
 {
-	struct sentences s = { .c = c };
+	struct sentences s = { .c = c, .retries = op->rq->type == RQ_RETRY };
 	struct buf out;
 
 	buf_init(&out, &c->fx.arena.as_mem);

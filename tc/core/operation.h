@@ -39,6 +39,9 @@ MUST_CHECK int operate(struct core *c, const struct request *rq,
 MUST_CHECK int operation_note(struct core *c, struct answer *a,
 			      uint64_t *rests_on);
 
+/* "keep the current rows", for the history and for previews. */
+const char *resolution_words(enum resolution r);
+
 /* Why, and who: for the history. Cut; in the step's arena or borrowed. */
 struct bytes request_why(struct core *c, const struct request *rq);
 

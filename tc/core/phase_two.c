@@ -455,6 +455,12 @@ static void say_outcome(struct core *c, const struct branch *b,
 	row_history(c, &line);
 }
 
+/* The agent has written nothing. A retry must not repeat values that it has refused. */
+static bool drops_resolution(const struct branch *b, const struct outcome *o)
+{
+	return b->mode == MODE_AT && o->next == BRANCH_ROLLBACK_UNRETRYABLE;
+}
+
 static int stage_rows(struct core *c, struct branch *b, struct outcome *o)
 {
 	struct gtx *g = b->gtx;
@@ -477,6 +483,10 @@ static int stage_rows(struct core *c, struct branch *b, struct outcome *o)
 		r.failures = o->failures;
 		r.error = o->error;
 		r.detail = o->detail;
+		if (drops_resolution(b, o)) {
+			r.resolution = RESOLVE_NONE;
+			r.values = (struct bytes){ 0 };
+		}
 		row_put_branch(c, b, g, &r, false);
 	}
 	gr.status = o->gtx_next;
@@ -516,6 +526,11 @@ static void take_texts(struct core *c, struct branch *b, struct outcome *o)
 	t->detail = o->detail;
 	if (branch_hung(o->next))
 		t->intervention = INTERVENTION_NONE;
+	if (drops_resolution(b, o)) {
+		b->resolution = RESOLVE_NONE;
+		model_free_bytes(c->mem, t->values);
+		t->values = (struct bytes){ 0 };
+	}
 }
 
 static void start_deliveries(struct core *c, struct gtx *g)
@@ -741,9 +756,11 @@ static int branch_answered(struct core *c, const struct branch_done *done)
 		return OK;
 	if (done->in_progress && is_later(event))
 		return still_busy(c, b, done);
-	/* The next attempt still needs the report that the operator has accepted. */
-	if (is_later(event) &&
-	    branch_trouble(b)->intervention == INTERVENTION_RETRY)
+	/* The next attempt still needs the report that the operator has accepted, and
+	 * the operator needs it for another resolution. */
+	if ((is_later(event) &&
+	     branch_trouble(b)->intervention == INTERVENTION_RETRY) ||
+	    (b->resolution != RESOLVE_NONE && done->detail.len == 0))
 		return settle(c, b, event, done->error,
 			      branch_trouble(b)->detail, done);
 	return settle(c, b, event, done->error, done->detail, done);

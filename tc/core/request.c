@@ -75,7 +75,7 @@ int answer_from_tomb(struct core *c, const struct request *rq,
 	    rq->type == RQ_LOCK_CHECK || rq->type == RQ_RESOLVE ||
 	    rq->type == RQ_SAGA_MOVE || rq->type == RQ_SAGA_SHOW ||
 	    rq->type == RQ_STOP || rq->type == RQ_RESERVE ||
-	    rq->type == RQ_WORK ||
+	    rq->type == RQ_WORK || rq->replay ||
 	    (rq->type == RQ_GIVE_UP && tomb->mark != END_GIVEN_UP) ||
 	    (rq->type == RQ_DELETE && tomb->mark != END_DELETED) ||
 	    (rq->type == RQ_OUTCOME &&
@@ -95,6 +95,11 @@ int answer_from_tomb(struct core *c, const struct request *rq,
 	if (known == OK) { /* it was given before */
 		a.err = OK;
 		a.what = NULL;
+	}
+	if (rq->revision) {
+		a.err = E_CONFLICT;
+		a.what =
+			"the transaction has completed since that revision, and this action was not carried out";
 	}
 	a.existed = rq->type == RQ_SAGA_START || rq->type == RQ_BEGIN;
 	if (branch_count_is_wanted(rq))

@@ -214,6 +214,21 @@ static void warn_of_missing_agent(struct warnings *w, const struct request *rq,
 		     TEXT(place)));
 }
 
+static void warn_of_dirty_rows(struct warnings *w, const struct request *rq,
+			       const struct gtx *g)
+{
+	LIST_EACH(node, &g->branches) {
+		const struct branch *b = branch_at(node);
+
+		if (!is_named_by(rq, b) || b->resolution != RESOLVE_NONE ||
+		    branch_trouble(b)->detail.len == 0)
+			continue;
+		warn(w,
+		     BYTES("a branch with dirty rows hangs again, unless they have been corrected by hand"));
+		return;
+	}
+}
+
 void warnings_put(struct core *c, struct json *j, const struct request *rq,
 		  const struct answer *a, const struct gtx *g)
 {
@@ -221,6 +236,12 @@ void warnings_put(struct core *c, struct json *j, const struct request *rq,
 
 	if (!g || a->err != OK)
 		return;
+	if (rq->type == RQ_RETRY)
+		warn_of_dirty_rows(&w, rq, g);
+	if (rq->type == RQ_RESOLVE &&
+	    branch_is_stopped(branch_find(c, rq->branch)))
+		warn(&w,
+		     BYTES("it is paused, so the resolution is applied only when it is resumed"));
 	if (rq->type == RQ_GIVE_UP || rq->type == RQ_DELETE)
 		warn_of_forced_end(&w, rq, g);
 	else if (rq->type == RQ_STOP)
@@ -229,6 +250,12 @@ void warnings_put(struct core *c, struct json *j, const struct request *rq,
 		 rq->type == RQ_RESOLVE ||
 		 (rq->type == RQ_SAGA_MOVE && rq->move == MOVE_FORWARD))
 		warn_of_missing_agent(&w, rq, g);
+	else if (rq->type == RQ_SAGA_MOVE && rq->move == MOVE_SKIP &&
+		 gtx_facts(g).failing != SKIPPABLE_NOTHING)
+		warn(&w,
+		     gtx_facts(g).failing == SKIPPABLE_COMPENSATION
+			     ? BYTES("skip a compensation only after you have undone its step by hand")
+			     : BYTES("skip a step only if its work is done"));
 	else if (rq->type == RQ_COMMIT && g->status == GTX_BEGIN &&
 		 rq->person.len == 0)
 		warn(&w,

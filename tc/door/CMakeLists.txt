@@ -1,6 +1,6 @@
 set(libs treaty_base treaty_net PkgConfig::MHD PkgConfig::CURL PkgConfig::CJSON
          PkgConfig::ZLIB PkgConfig::ZSTD PkgConfig::LZ4)
-foreach(lib treaty_wire tc_auth tc_core tc_store tc_console)
+foreach(lib treaty_wire treaty_undo tc_auth tc_core tc_store tc_console)
   if(TARGET ${lib})
     list(PREPEND libs ${lib})
   endif()

@@ -247,6 +247,8 @@ static void put_task(struct json *j, const struct run *r, const struct task *t)
 	else
 		json_text(j, "is", bytes_of(names[t->st]));
 	json_number(j, "attempts", t->attempt);
+	if (task_failing(t) || (t->st == TASK_CALL && t->failures > 0))
+		json_bool(j, "failing", true);
 	if (t->error.len > 0) {
 		json_text(j, "error", t->error);
 		json_text(j, "message", t->message);

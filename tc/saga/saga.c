@@ -41,6 +41,7 @@ static int say_blocked(const struct run *r, struct saga_turn *turn)
 	turn->error = turn->hindrance = why.error;
 	turn->message = turn->hindrance_message = why.message;
 	turn->hindrance_service = (struct bytes){ 0 };
+	turn->hindrance_undoes = turn->hindrance_skips = true;
 	return rc;
 }
 
@@ -70,6 +71,8 @@ int run_say(const struct run *r, struct saga_turn *turn)
 	turn->hindrance_message = worst ? worst->message : (struct bytes){ 0 };
 	turn->hindrance_service =
 		worst ? task_def(r, worst)->service : (struct bytes){ 0 };
+	turn->hindrance_undoes = worst && worst->of != NONE;
+	turn->hindrance_skips = worst && !task_is_blocked(worst);
 	turn->calls = r->calls;
 	turn->n_calls = r->n_calls;
 	turn->answered = r->answered;
@@ -441,6 +444,12 @@ static int on_skip(struct run *r, const struct saga_event *e)
 		rc = e->output.len ? repair_output(r, t, e->output) : OK;
 		if (rc == OK)
 			rc = pivot_pass(r, t);
+		if (rc == OK)
+			rc = run_note(
+				r, t,
+				t->of != NONE
+					? BYTES("counts as compensated without another call")
+					: BYTES("counts as done without another call"));
 		if (rc != OK)
 			return rc;
 		if (t->of != NONE) {

@@ -306,6 +306,8 @@ struct saga_turn {
 	struct bytes hindrance;
 	struct bytes hindrance_message;
 	struct bytes hindrance_service; /* of that step; empty if it has none */
+	bool hindrance_undoes;          /* it hinders a compensation */
+	bool hindrance_skips;           /* an operator may skip it */
 	struct saga_waiting waiting;
 	struct saga_waiting sleeping;
 	uint64_t code_version; /* that began a saga as code; 0: not known */

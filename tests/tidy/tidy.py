@@ -30,6 +30,7 @@ ARROW = {
     "base/wire": ["base/wire", "base"],
     "sqlparse": ["sqlparse", "base"],
     "undo": ["undo", "base"],
+    "undo/preview.c": ["undo", "base/wire/capture.h", "base"],
     "rm-agent/session": ["rm-agent/session", "base/wire", "base"],
     "base/myclient": ["base/myclient", "base"],
     "base/net": ["base/net", "base"],
@@ -62,8 +63,8 @@ ARROW = {
     "tc/store/remote/pg": ["tc/store/remote/pg", "tc/store/remote/*", *STORE_TOP],
     "tc/store/remote/my": ["tc/store/remote/my", "tc/store/remote/*", "base/myclient",
                            *STORE_TOP],
-    # the HTTP door shows what the store's archive keeps
-    "tc/door": ["tc/door", "tc/store/store.h", *CORE_API,
+    # the HTTP door shows what the store's archive keeps, and previews resolutions
+    "tc/door": ["tc/door", "tc/store/store.h", "undo/preview.h", *CORE_API,
                 "tc/console/console.h", "tc/auth", "base/net", "base/wire", "base"],
     "tc/console": ["tc/console", "base"],
     "tc/host": ["tc/host", "base/net", "tc/door", "tc/store", "tc/auth", *CORE_API, "base/wire/orphan.h", "base"],

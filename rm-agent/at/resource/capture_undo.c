@@ -157,13 +157,7 @@ void capture_release_many(void *ctx,
 
 static int fail_undo(struct undoing *u, int rc)
 {
-	const enum db_class class = db_error(u->db)->class;
-
-	(void)undoing_retry(u, rc, "undoing the rows");
-	if (rc != E_NOMEM &&
-	    (class == DB_CONSTRAINT || class == DB_DATA || class == DB_SYNTAX))
-		u->result->status = BRANCH_ROLLBACK_UNRETRYABLE;
-	return rc;
+	return undoing_fail_write(u, rc, "undoing the rows", false);
 }
 
 /* That the database has no rows of a transaction proves something only in the installation, and
@@ -262,6 +256,36 @@ static int make_plan(struct undoing *u, const struct capture_steps *steps)
 	return rc;
 }
 
+/* The agent may not read the table, so it asks what the column's type makes of the value.
+ * Nothing else can change it, because the undo fires no trigger. */
+static int check_typed(void *ctx, const struct typed_cell *cell)
+{
+	struct undoing *u = ctx;
+	const struct value param = { VALUE_TEXT, cell->value.data };
+	struct db_stmt stmt = { .params = &param, .n_params = 1 };
+	struct typed_cell cast = *cell;
+	struct db_result r;
+	struct buf sql;
+	int rc;
+
+	if (cell->value.type == VALUE_NULL)
+		return OK;
+	buf_init(&sql, &u->arena.as_mem);
+	buf_printf(&sql,
+		   "SELECT pg_catalog.format('%%s', $1::pg_catalog.text::%.*s)",
+		   SPAN(cell->column->type));
+	stmt.sql = buf_bytes(&sql);
+	rc = buf_error(&sql) == OK ? db_exec(u->db, &stmt, &u->arena, &r)
+				   : E_NOMEM;
+	if (rc != OK)
+		return undoing_fail_write(
+			u, rc, undoing_describe_values(u, cell->table), true);
+	cast.stored =
+		(struct value){ cell->column->class, db_value(&r, 0, 0).data };
+	cast.found = true;
+	return undoing_compare_typed(u, &cast);
+}
+
 /* Repeats the undo with the operator's choice for each dirty row. */
 static int undo_resolved(struct undoing *u, const struct capture_steps *steps)
 {
@@ -316,6 +340,9 @@ static int undo_resolved(struct undoing *u, const struct capture_steps *steps)
 	params[2] = (struct value){ VALUE_TEXT, buf_bytes(&targets) };
 	params[3] = (struct value){ VALUE_TEXT, buf_bytes(&by_columns) };
 	rc = db_exec(u->db, &stmt, &u->arena, &rest);
+	if (rc != OK && u->command->resolution == RESOLVE_VALUES)
+		return undoing_fail_write(
+			u, rc, undoing_describe_values(u, NULL), true);
 	if (rc != OK)
 		return fail_undo(u, rc);
 	return rest.n_rows == 0
@@ -347,6 +374,8 @@ int capture_undo(struct undoing *u)
 	if (rc != OK)
 		return undoing_retry(u, rc, "reading the dirty rows");
 	rc = undoing_resolve(u);
+	if (rc == OK)
+		rc = plan_each_typed(u->plan, NULL, check_typed, u);
 	return rc == OK ? undo_resolved(u, &steps) : rc;
 }
 

@@ -1,10 +1,12 @@
 #include "rm-agent/at/resource/undoing.h"
 
 #include "base/conf/table_list.h"
+#include "base/os/clock.h"
 #include "rm-agent/at/resource/capture_undo.h"
 #include "rm-agent/at/resource/migration.h"
 #include "rm-agent/at/text/server.h"
 #include "rm-agent/db/encoding.h"
+#include "undo/typed_value.h"
 
 #include <strings.h>
 
@@ -33,6 +35,8 @@
  * before the first write.
  */
 
+#define REFUSED_PREFIX "the resolution is refused: "
+
 int undoing_say(struct undoing *u, int rc, enum branch_status status,
 		const char *text)
 {
@@ -58,27 +62,41 @@ int undoing_retry(struct undoing *u, int rc, const char *what)
 	return rc;
 }
 
-/* The database refused a write of ours: by itself it will not get better. */
-static int refused(struct undoing *u, int rc, const char *what)
+int undoing_fail_write(struct undoing *u, int rc, const char *what, bool typed)
+{
+	const enum db_class class = db_error(u->db)->class;
+	/* A trigger's own error has no class. */
+	const bool final =
+		rc != E_NOMEM &&
+		(class == DB_CONSTRAINT || class == DB_DATA ||
+		 class == DB_SYNTAX ||
+		 (typed && (class == DB_OTHER || class == DB_PERMISSION)));
+
+	if (final && u->command->resolution != RESOLVE_NONE)
+		buf_put_text(u->result->error, REFUSED_PREFIX);
+	(void)undoing_retry(u, rc, what);
+	if (final)
+		u->result->status = BRANCH_ROLLBACK_UNRETRYABLE;
+	return rc;
+}
+
+/* The database refused a write of ours. Returns E_AGAIN if there is another strategy. A lax
+ * sql_mode is only for values that the column has held. */
+static int refused(struct undoing *u, int rc, const char *what, bool typed)
 {
 	enum db_class class = db_error(u->db)->class;
 
-	(void)undoing_retry(u, rc, what);
-	if (class == DB_CONSTRAINT && !u->careful) {
+	if (class == DB_CONSTRAINT && !u->careful)
 		u->careful = true;
-		return E_AGAIN;
-	}
-	if (class == DB_CONSTRAINT && !u->updates_first) {
+	else if (class == DB_CONSTRAINT && !u->updates_first)
 		u->updates_first = true;
-		return E_AGAIN;
-	}
-	if (class == DB_DATA && !u->lax && db_dialect(u->db) == DIALECT_MYSQL) {
+	else if (class == DB_DATA && !u->lax && !typed &&
+		 db_dialect(u->db) == DIALECT_MYSQL)
 		u->lax = true;
-		return E_AGAIN;
-	}
-	if (class == DB_CONSTRAINT || class == DB_DATA || class == DB_SYNTAX)
-		u->result->status = BRANCH_ROLLBACK_UNRETRYABLE;
-	return rc;
+	else
+		return undoing_fail_write(u, rc, what, typed);
+	(void)undoing_retry(u, rc, what);
+	return E_AGAIN;
 }
 
 static int exec(struct undoing *u, enum undo_log_text which,
@@ -366,7 +384,7 @@ static int resolve(struct undoing *u)
 	rc = plan_resolve(u->plan, json, &why);
 	if (rc == OK)
 		return OK;
-	buf_put_text(u->result->error, "the resolution is refused: ");
+	buf_put_text(u->result->error, REFUSED_PREFIX);
 	return undoing_say(u, rc,
 			   rc == E_NOMEM ? BRANCH_ROLLBACK_RETRYABLE
 					 : BRANCH_ROLLBACK_UNRETRYABLE,
@@ -548,6 +566,53 @@ static bool has_placeholder(const struct undoing *u, const struct statement *s)
 	return false;
 }
 
+struct typed_columns {
+	const struct table *table;
+	struct buf text;
+	size_t n;
+};
+
+static int list_typed_column(void *ctx, const struct typed_cell *cell)
+{
+	struct typed_columns *list = ctx;
+	const struct column *c = cell->column;
+
+	if ((!list->table || cell->table == list->table) && list->n++ < 4)
+		buf_printf(&list->text, "%s%.*s %.*s",
+			   list->n > 1 ? ", " : " (", SPAN(c->name),
+			   SPAN(c->type));
+	return OK;
+}
+
+const char *undoing_describe_values(struct undoing *u,
+				    const struct table *table)
+{
+	struct typed_columns list = { .table = table };
+
+	buf_init(&list.text, &u->arena.as_mem);
+	buf_put_text(&list.text, "writing the given values");
+	REQUIRE(plan_each_typed(u->plan, NULL, list_typed_column, &list) == OK);
+	buf_put_text(&list.text, list.n > 4 ? ", …)" : list.n > 0 ? ")" : "");
+	return buf_text(&list.text);
+}
+
+int undoing_compare_typed(void *undoing, const struct typed_cell *cell)
+{
+	struct undoing *u = undoing;
+	struct buf name;
+
+	if (cell->found &&
+	    typed_is_stored(cell->column, cell->value, cell->stored))
+		return OK;
+	buf_init(&name, &u->arena.as_mem);
+	table_put_name(&name, cell->table);
+	buf_put_text(u->result->error, REFUSED_PREFIX);
+	typed_put_mismatch(u->result->error, buf_bytes(&name), cell->column,
+			   cell->value, cell->stored);
+	return undoing_say(u, E_INVALID, BRANCH_ROLLBACK_UNRETRYABLE,
+			   "; nothing is undone");
+}
+
 static int write_all(struct undoing *u)
 {
 	struct statement s;
@@ -564,7 +629,11 @@ static int write_all(struct undoing *u)
 				"the undo record lacks values that would have to be written; insert or correct the row by hand, then keep it");
 		rc = write_some(u, &s, &done);
 		if (rc != OK)
-			return refused(u, rc, "undoing the rows");
+			return refused(
+				u, rc,
+				s.typed ? undoing_describe_values(u, s.typed)
+					: "undoing the rows",
+				s.typed != NULL);
 		u->careful |= s.by_values && done > s.rows;
 		if (done != s.rows && !(done < s.rows && may_be_fewer(u, &s)))
 			return undoing_say(
@@ -591,18 +660,20 @@ static void report_lost_time(const struct undoing *u, const struct plan *undo)
 			LOG_B("column", t->columns[column].name));
 }
 
-/* A lax sql_mode changes what does not fit without an error, and a trigger may
- * not be what it was. */
-static int see_that_all_is_back(struct undoing *u)
+/* A column may round a value or change it in a lax sql_mode, both without an error, and a
+ * trigger may not be what it was. `all`: also for the rows that get their before images. */
+static int read_back(struct undoing *u, bool all)
 {
 	const struct plan *undo = u->plan;
 	int rc = make_plan(u);
 
 	if (rc == OK)
 		rc = read_all(u);
-	if (rc != OK)
+	if (rc == OK)
+		rc = plan_each_typed(undo, u->plan, undoing_compare_typed, u);
+	if (rc != OK || !all)
 		return rc;
-	if (plan_is_undone(u->plan)) {
+	if (plan_is_undone(u->plan, undo)) {
 		report_lost_time(u, undo);
 		return OK;
 	}
@@ -634,18 +705,41 @@ static int prefer_indexes(struct undoing *u)
 			: undoing_retry(u, rc, "setting the planner's costs");
 }
 
+/* The CLI compares two reports of its own, so they have no time. */
+static int put_report(struct undoing *u)
+{
+	struct buf *detail = u->result->detail;
+	int rc;
+
+	buf_clear(detail);
+	rc = plan_put_difference(u->plan, detail);
+	if (rc == OK)
+		rc = plan_complete_report(u->plan, detail,
+					  u->r ? clock_wall_ms() : 0);
+	return undoing_code(u, rc);
+}
+
 int undoing_resolve(struct undoing *u)
 {
-	int rc = resolve(u);
+	int rc = OK;
 
+	/* If the resolution is refused, now or by the database, the operator needs the report for
+	 * another one. rollback() removes it after a success. */
+	if (u->command->resolution != RESOLVE_NONE)
+		rc = put_report(u);
+	if (rc != OK)
+		return rc;
+	rc = resolve(u);
 	if (rc != OK)
 		return rc;
 	if (u->command->intervention == INTERVENTION_RETRY)
 		rc = plan_accept_restored(u->plan, u->command->report);
 	if (rc == OK)
-		rc = plan_check(u->plan, u->result->detail);
-	if (rc == E_DIRTY)
-		return dirty(u);
+		rc = plan_check(u->plan, NULL);
+	if (rc == E_DIRTY) {
+		rc = put_report(u);
+		return rc == OK ? dirty(u) : rc;
+	}
 	if (rc == OK) {
 		buf_init(&u->notes, &u->arena.as_mem);
 		plan_put_notes(u->plan, &u->notes);
@@ -669,18 +763,28 @@ int undoing_check(struct undoing *u)
 	return rc == OK ? undoing_resolve(u) : rc;
 }
 
+static int stop_at_first(void *ctx, const struct typed_cell *cell)
+{
+	(void)ctx;
+	(void)cell;
+	return E_STATE;
+}
+
 int undoing_write(struct undoing *u)
 {
+	const enum resolution resolution = u->command->resolution;
+	/* An operator may accept what a trigger or a migrated column makes of a before image. */
+	const bool all =
+		u->lax ||
+		(resolution == RESOLVE_NONE &&
+		 (u->record.sets || u->migrated || u->record.stored_text));
 	int rc = write_all(u);
 
 	if (rc == OK)
 		rc = undoing_check_hidden(u);
-	/* An operator may want other values. */
 	if (rc == OK &&
-	    (u->lax || u->record.sets || u->migrated ||
-	     u->record.stored_text) &&
-	    u->command->resolution == RESOLVE_NONE)
-		rc = see_that_all_is_back(u);
+	    (all || plan_each_typed(u->plan, NULL, stop_at_first, NULL) != OK))
+		rc = read_back(u, all);
 	return rc;
 }
 
@@ -768,7 +872,8 @@ int undoing_once(struct undoing *u, int (*work)(struct undoing *u))
 		rc = db_commit(u->db);
 		if (rc == OK)
 			return OK;
-		(void)refused(u, rc, "committing the undo");
+		(void)refused(u, rc, "committing the undo",
+			      u->command->resolution == RESOLVE_VALUES);
 	}
 	if (db_rollback(u->db) != OK)
 		LOG_WARN("rolling back an undo failed",
@@ -826,6 +931,7 @@ static void rollback(struct undoing *u)
 			db_free(u->db);
 		if (rc == OK) {
 			u->result->status = BRANCH_ROLLBACKED;
+			buf_clear(u->result->detail);
 			return;
 		}
 		if (!undoing_may_retry(u, rc))

@@ -55,6 +55,16 @@ int undoing_code(struct undoing *u, int rc);
 /* Reports a retryable database error during `what`. Returns rc. */
 int undoing_retry(struct undoing *u, int rc, const char *what);
 
+/* The same for a write, which is final if the database has refused the data. `typed`: it had
+ * an operator's values. */
+int undoing_fail_write(struct undoing *u, int rc, const char *what, bool typed);
+/* `what` for such a write, with the types of the columns; `table` may be NULL for all. */
+const char *undoing_describe_values(struct undoing *u,
+				    const struct table *table);
+/* For plan_each_typed(): refuses the resolution unless the value is stored as typed. */
+MUST_CHECK int undoing_compare_typed(void *undoing,
+				     const struct typed_cell *cell);
+
 /* Runs `work` in a local transaction, and commits if it returns OK. */
 MUST_CHECK int undoing_once(struct undoing *u, int (*work)(struct undoing *u));
 /* Whether undoing_once() should run again after it returned rc. */

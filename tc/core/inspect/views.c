@@ -4,6 +4,7 @@
 #include "tc/core/database_waits.h"
 #include "tc/core/inspect/cause.h"
 #include "tc/core/inspect/late.h"
+#include "tc/core/message.h"
 #include "tc/core/model.h"
 #include "tc/core/operation.h"
 #include "tc/core/parts/match.h"
@@ -56,10 +57,20 @@ static struct due next_due(const struct core *c, const struct gtx *g,
 static struct bytes last_error(const struct gtx *g, const struct gtx_facts *f)
 {
 	struct bytes error = f->error;
+	int worst = 0;
 
-	LIST_EACH(node, &g->branches)
-		if (branch_trouble(branch_at(node))->error.len)
-			error = branch_trouble(branch_at(node))->error;
+	/* A branch that hangs comes before one that is retried, and that before a finished one. */
+	LIST_EACH(node, &g->branches) {
+		const struct branch *b = branch_at(node);
+		const int rank = branch_hung(b->status)       ? 2
+				 : branch_finished(b->status) ? 0
+							      : 1;
+
+		if (branch_trouble(b)->error.len == 0 || rank < worst)
+			continue;
+		error = branch_trouble(b)->error;
+		worst = rank;
+	}
 	return inquiry_is_open(g) ? g->inquiry->error : error;
 }
 
@@ -222,8 +233,12 @@ static struct gtx_view view_of(const struct core *c, const struct gtx *g,
 		.n_stopped = n_stopped(g),
 		.n_given_up = n_given_up(g),
 		.n_skipped = f.skipped,
+		.can_cancel = message_cancellable(c, g),
 	};
 
+	if (!gtx_is_frozen(g) &&
+	    (gtx_status_hung((int)g->status) || v.late_ms > 0))
+		v.can_skip = f.failing;
 	if (g->inquiry && !v.by_engine)
 		v.check = g->inquiry->job.lane->resource->name;
 	return v;
@@ -329,6 +344,9 @@ static bool matches(const struct core *c, const struct gtx *g,
 		return false;
 	if (f->late && late_by(c, g, late_wall_ms(c, now_ms)) == 0)
 		return false;
+	if (f->attention && !gtx_status_hung((int)gtx_shown(g)) &&
+	    late_by(c, g, late_wall_ms(c, now_ms)) == 0)
+		return false;
 	if (f->stopped && g->stopped.len == 0 && n_stopped(g) == 0)
 		return false;
 	if (!matches_age(g, f, now_ms) || !matches_text(c, g, f))
@@ -424,6 +442,10 @@ static struct branch_view view_of_branch(const struct core *c,
 		.prepared = prepared_of(c, b),
 	};
 
+	if (!branch_finished(b->status)) {
+		v.resolution = b->resolution;
+		v.values = t->values;
+	}
 	if (b->delivery) {
 		const struct gtx *holder = late_key_holder(c, b);
 

@@ -13,6 +13,7 @@ struct gtx_filter {
 	/* Only those that need an operator: stopped as a whole, too. */
 	bool hung;
 	bool late;         /* only those that are late (gtx_view.late_ms) */
+	bool attention;    /* only those that are .hung or .late */
 	bool in_doubt;     /* only those in doubt */
 	bool stopped;      /* only those of which something is stopped */
 	uint64_t modes;    /* has a branch of one; bits 1 << enum branch_mode */

@@ -424,7 +424,7 @@ static const char *nothing_to_do(enum saga_move move)
 		return "no step is failing, so there is nothing to retry";
 	case MOVE_SKIP:
 		return "no matching task is failing, so there is nothing to "
-		       "skip";
+		       "skip; a call that is under way must end first";
 	default:
 		return "it is already compensating, and no compensation is "
 		       "failing";

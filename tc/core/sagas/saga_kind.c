@@ -8,16 +8,17 @@
 #include "tc/core/sagas/saga_load.h"
 #include "tc/core/sagas/saga_wait.h"
 
-/* The timer of a run stands for its next attempt, or for an awaited answer. */
+/* The timer of a run stands for its next attempt, an awaited answer, or the end of a sleep. */
 static enum next_event next_event_of(const struct saga_run *run)
 {
-	if (!run->retrying)
-		return NEXT_ANSWER;
 	LIST_EACH(node, &run->calls)
 		if (CONTAINER_OF(node, struct call, of_run)->job.place !=
 		    PLACE_NONE)
 			return NEXT_ANSWER;
-	return NEXT_ATTEMPT;
+	if (run->retrying)
+		return NEXT_ATTEMPT;
+	return run->waits.n == 0 && run->waits.why.len > 0 ? NEXT_WAKE
+							   : NEXT_ANSWER;
 }
 
 static void describe_saga(const struct gtx *g, struct gtx_facts *f)
@@ -36,6 +37,7 @@ static void describe_saga(const struct gtx *g, struct gtx_facts *f)
 	f->waits = run->waits;
 	f->outlasts_deadline = run->retrying && run->deadline_suspended;
 	f->skipped = run->skipped;
+	f->failing = run->skippable;
 	f->hindered = run->hindered;
 	f->moved_wall_ms = run->moved_wall_ms;
 	f->next = next_event_of(run);

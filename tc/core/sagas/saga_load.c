@@ -157,6 +157,7 @@ static int take_status(struct core *c, struct gtx *g, struct saga_run *run)
 	run->retrying = turn->retrying;
 	run->deadline_suspended = turn->deadline_suspended;
 	run->failing = turn->failing;
+	run->skippable = saga_skippable(turn);
 	run->skipped = (uint32_t)turn->skipped;
 	run->moved_wall_ms = c->wall_ms;
 	saga_take_version(c, run);

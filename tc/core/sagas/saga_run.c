@@ -370,6 +370,7 @@ static void take_state(struct core *c, struct saga_run *run,
 	run->retrying = c->sagas->turn.retrying;
 	run->deadline_suspended = c->sagas->turn.deadline_suspended;
 	run->failing = c->sagas->turn.failing;
+	run->skippable = saga_skippable(&c->sagas->turn);
 	run->skipped = (uint32_t)c->sagas->turn.skipped;
 	run->tasks = m->tasks;
 	saga_take_version(c, run);

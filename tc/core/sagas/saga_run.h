@@ -66,10 +66,11 @@ struct saga_run {
 	bool deadline_suspended; /* as in saga_turn */
 	struct saga_waits waits; /* its texts are owned */
 	uint64_t failing;        /* saga_turn.failing */
-	uint32_t skipped;        /* steps, by an operator */
-	uint32_t tasks;          /* called up to here */
-	struct list calls;       /* attempts, oldest first */
-	uint64_t silent_ms;      /* none of them is taken for lost before */
+	enum skippable skippable;
+	uint32_t skipped;   /* steps, by an operator */
+	uint32_t tasks;     /* called up to here */
+	struct list calls;  /* attempts, oldest first */
+	uint64_t silent_ms; /* none of them is taken for lost before */
 	/* Of the last call. It is held between attempts, too: so it is known
 	 * whom the run waits for, and how that one is. NULL: none yet. */
 	struct lane *asked;
@@ -103,6 +104,13 @@ struct call {
 	struct bytes http;
 	struct bytes input;
 };
+
+static inline enum skippable saga_skippable(const struct saga_turn *turn)
+{
+	if (!turn->hindrance_skips)
+		return SKIPPABLE_NOTHING;
+	return turn->hindrance_undoes ? SKIPPABLE_COMPENSATION : SKIPPABLE_STEP;
+}
 
 /* What the core has for sagas. */
 struct saga_core {

@@ -41,6 +41,9 @@ static const struct {
 	[PROBLEM_WRONG_HOST] = { 421, "wrong_host", "Host not allowed" },
 	[PROBLEM_KEY_REUSED] = { 422, "idempotency_key_reused",
 				 "Idempotency key reused" },
+	[PROBLEM_VALUE_REFUSED] = { 422, "value_refused", "Value refused" },
+	[PROBLEM_INCOMPLETE] = { 422, "resolution_incomplete",
+				 "Resolution is incomplete" },
 	[PROBLEM_LIMIT] = { 429, "limit_reached", "Limit reached" },
 	[PROBLEM_TOO_MANY] = { 429, "too_many", "Too many requests" },
 	[PROBLEM_INTERNAL] = { 500, "internal", "Internal error" },
@@ -128,6 +131,8 @@ static void put_problem(struct http_answer *a, enum http_problem problem,
 			  bytes_of(a->transaction_status));
 	if (a->revision)
 		json_id(&j, "revision", a->revision);
+	if (a->refused.len > 0)
+		json_raw(&j, "refused", a->refused);
 	json_end(&j);
 	buf_fini(&text);
 }

@@ -31,7 +31,8 @@ struct http_answer {
 	 * Borrowed, and a literal. */
 	struct bytes xid;
 	const char *transaction_status;
-	uint64_t revision; /* of the transaction; 0: says nothing */
+	uint64_t revision;    /* of the transaction; 0: says nothing */
+	struct bytes refused; /* JSON that names a refused value; or empty */
 	struct buf body;
 	/* A file of the console in place of the body, and in which form; its
 	 * headers are those of http/files.h. Borrowed. */
@@ -94,6 +95,8 @@ enum http_problem {
 	PROBLEM_NO_TOKEN,
 	PROBLEM_NO_WEBHOOK,
 	PROBLEM_NO_JOB,
+	PROBLEM_VALUE_REFUSED,
+	PROBLEM_INCOMPLETE,
 	PROBLEMS, /* how many */
 };
 

@@ -86,11 +86,12 @@ struct http_call {
 	const struct http_route *route;
 	uint64_t number;
 	struct bytes xid;
-	struct bytes about; /* what else was named, for the answer */
-	uint64_t wait_ms;   /* how long the core was asked to wait */
-	uint64_t wall_ms;   /* see query_now() */
-	void *work;         /* what a route keeps from question to question */
-	bool secret;        /* its body, arena and answer are to be wiped */
+	struct bytes about;   /* what else was named, for the answer */
+	struct bytes preview; /* JSON, for the answer to a dry run; or empty */
+	uint64_t wait_ms;     /* how long the core was asked to wait */
+	uint64_t wall_ms;     /* see query_now() */
+	void *work;           /* what a route keeps from question to question */
+	bool secret;          /* its body, arena and answer are to be wiped */
 	struct oidc_request *oidc;
 	struct http_hash {
 		bool check; /* else: make a hash */

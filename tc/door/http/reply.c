@@ -38,6 +38,7 @@ static enum http_problem conflict_of(enum request_type type)
 		return PROBLEM_KEY_REUSED;
 	case RQ_COMMIT:
 	case RQ_ROLLBACK:
+	case RQ_CANCEL:
 	case RQ_RETRY:
 	case RQ_RESOLVE:
 	case RQ_SAGA_MOVE:
@@ -177,6 +178,8 @@ enum http_verdict http_replied(const struct http_api *api,
 	j = http_put_where(answer, 200, reply, call->xid);
 	if (reply->change.len > 0)
 		put_change(&j, reply);
+	if (call->preview.len > 0)
+		json_raw(&j, "preview", call->preview);
 	json_end(&j);
 	return HTTP_ANSWERED;
 }

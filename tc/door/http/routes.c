@@ -120,7 +120,7 @@ const struct http_route http_routes[] = {
 	  .serve = http_message_submit },
 	{ "POST", MESSAGE "/abort?", false, ACTION_SERVE,
 	  .serve = http_message_abort },
-	{ "POST", MESSAGE "/cancel", false, ACTION_SERVE,
+	{ "POST", MESSAGE "/cancel?", false, ACTION_SERVE,
 	  .serve = http_message_cancel },
 	{ "GET", "/api/v1/dead-letters?", false, ACTION_READ,
 	  .serve = http_letters },

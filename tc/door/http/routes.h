@@ -59,7 +59,7 @@ http_give_up_fn http_oidc_give_up;
 http_serve_fn http_openapi;
 
 /* http/route/action.c */
-http_serve_fn http_retry, http_resolve;
+http_serve_fn http_retry, http_resume, http_resolve;
 /* http/route/agent.c */
 http_serve_fn http_agents, http_agent_count;
 /* http/route/audit.c */
@@ -103,7 +103,7 @@ http_serve_fn http_message, http_message_submit, http_message_abort,
 	http_message_show;
 http_reply_fn http_message_said;
 /* http/route/operate.c */
-http_serve_fn http_stop, http_resume, http_forgo, http_delete, http_release;
+http_serve_fn http_stop, http_forgo, http_delete, http_release;
 /* http/route/probe.c */
 http_serve_fn http_setup;
 http_serve_fn http_health, http_ready, http_stats, http_metrics, http_trend,

@@ -99,6 +99,7 @@ static struct bytes next_name(enum next_event next)
 		[NEXT_CHECK] = "check",
 		[NEXT_DELIVERY] = "delivery",
 		[NEXT_ANSWER] = "answer",
+		[NEXT_WAKE] = "wake",
 	};
 
 	return bytes_of(names[next]);
@@ -136,6 +137,18 @@ void view_gtx(struct json *j, struct bytes coordinator,
 	json_text_or_null(j, "version", gtx->version);
 	json_text_or_null(j, "business_key", gtx->business_key);
 	put_awaited(j, gtx);
+	if (gtx_status_hung((int)gtx->status) || gtx->late_ms > 0)
+		json_bool(j, "needs_attention", true);
+	if (gtx->can_skip != SKIPPABLE_NOTHING)
+		json_text(j, "can_skip",
+			  gtx->can_skip == SKIPPABLE_STEP
+				  ? BYTES("step")
+				  : BYTES("compensation"));
+	if (gtx->can_cancel != CANCELLABLE_NOTHING)
+		json_text(j, "can_cancel",
+			  gtx->can_cancel == CANCELLABLE_ALL
+				  ? BYTES("all")
+				  : BYTES("remaining"));
 }
 
 static void put_nulls(struct json *j, const char *const *names, size_t n)
@@ -324,6 +337,13 @@ static void put_why(struct json *j, const struct branch_view *branch)
 	buf_fini(&text);
 }
 
+const char *view_resolution(enum resolution resolution)
+{
+	return resolution == RESOLVE_USE_UNDO       ? "use_undo"
+	       : resolution == RESOLVE_KEEP_CURRENT ? "keep_current"
+						    : "values";
+}
+
 void view_database(struct json *j, struct bytes database)
 {
 	if (database.len > 0)
@@ -381,6 +401,9 @@ void view_branch(struct json *j, const struct branch_view *branch,
 		json_bool(j, "no_agent", true);
 	prepared_put_json(j, &branch->prepared);
 	put_detail(j, branch->detail);
+	if (branch->resolution != RESOLVE_NONE)
+		json_text(j, "resolution",
+			  bytes_of(view_resolution(branch->resolution)));
 	/* That of an agent's AT or XA branch only identifies the database server. */
 	view_participant(j, "participant",
 			 (branch->mode == MODE_AT || branch->mode == MODE_XA) &&

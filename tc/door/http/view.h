@@ -69,6 +69,7 @@ void view_when(struct json *j, const char *key, uint64_t wall_ms);
 
 /* "plain", "message", "saga" */
 const char *view_kind(enum gtx_kind kind);
+const char *view_resolution(enum resolution resolution);
 /* One word of what the coordinator does: "ready". */
 const char *view_state(enum host_state state);
 

@@ -5,6 +5,7 @@
 
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include <cmocka.h>
@@ -430,6 +431,63 @@ static void test_vacuum_never_fakes_a_rollback(void **state)
 	world_close(&w);
 }
 
+static unsigned resolve_with(struct treaty_tx *tx, const char *values)
+{
+	char json[200];
+
+	(void)snprintf(
+		json, sizeof json,
+		"{\"rows\":[{\"table\":\"main.wallet\",\"key\":{\"id\":\"1\"},"
+		"\"choice\":\"values\",\"values\":{%s}}]}",
+		values);
+	return at_desk_again(&w.desk, tx, RESOLVE_VALUES, json);
+}
+
+static void test_an_operators_value_is_stored_as_typed_or_not_at_all(
+	void **state)
+{
+	static const char *const refused[][2] = {
+		{ "\"n\":\"9,940\"", "INTEGER" },
+		{ "\"n\":\"\"", "INTEGER" },
+		{ "\"n\":\"99999999999999999999\"", "INTEGER" },
+		{ "\"n\":null", "NOT NULL" },
+		{ "\"n\":\"-1\"", "CHECK" },
+		{ "\"d\":\"7.999\"", "DECIMAL(20, 2)" },
+		{ "\"d\":\"123456789012345678.25\"", "would store" },
+		{ "\"day\":\"2023-02-29\"", "DATE" },
+	};
+	struct treaty_tx *tx;
+	char *now;
+
+	(void)state;
+	open_world();
+	world_sql(
+		&w,
+		"CREATE TABLE wallet (id INTEGER PRIMARY KEY, n INTEGER NOT NULL CHECK (n >= 0),"
+		" d DECIMAL(20, 2), day DATE);\nINSERT INTO wallet (id, n) VALUES (1, 100)");
+	tx = at_desk_begin(&w.desk);
+	assert_int_equal(run("UPDATE wallet SET n = 40"), SQLITE_OK);
+	world_sql(&w, "UPDATE wallet SET n = 77");
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 1);
+	for (size_t i = 0; i < ARRAY_LEN(refused); i++)
+		if (resolve_with(tx, refused[i][0]) != 1 ||
+		    !strstr(w.desk.error, refused[i][1]) ||
+		    !strstr(w.desk.detail, "\"now\":\"77\""))
+			fail_msg("%s: %s\n%s", refused[i][0], w.desk.error,
+				 w.desk.detail);
+	assert_int_equal(
+		resolve_with(
+			tx,
+			"\"n\":\"9940\",\"d\":\"7.50\",\"day\":\"2024-02-29\""),
+		0);
+	now = world_look(
+		&w,
+		"SELECT typeof(n) || n || typeof(d) || d || day FROM wallet");
+	assert_non_null(strstr(now, "integer9940real7.52024-02-29"));
+	free(now);
+	world_close(&w);
+}
+
 static int set_up(void **state)
 {
 	(void)state;
@@ -449,6 +507,8 @@ int main(void)
 		cmocka_unit_test(
 			test_sessions_match_a_twin_in_every_journal_mode),
 		cmocka_unit_test(test_vacuum_never_fakes_a_rollback),
+		cmocka_unit_test(
+			test_an_operators_value_is_stored_as_typed_or_not_at_all),
 	};
 
 	return cmocka_run_group_tests(tests, set_up, servers_down);

@@ -109,7 +109,8 @@ class World:
               done.returncode, done.stdout, done.stderr)
         return done.stdout
 
-    def api(self, path, body=None):
+    def request(self, path, body=None):
+        """The status and the JSON of the response."""
         request = urllib.request.Request(
             "http://127.0.0.1:%d/api/v1/%s" % (self.http, path),
             None if body is None else json.dumps(body).encode())
@@ -120,9 +121,15 @@ class World:
                 request.add_header("Authorization", "Bearer " + f.read().strip())
         try:
             with opener.open(request, timeout=90) as answer:
-                return json.load(answer)
+                return answer.status, json.load(answer)
         except urllib.error.HTTPError as e:
-            sys.exit("%s %s: %s" % (path, body, e.read().decode()))
+            return e.code, json.load(e)
+
+    def api(self, path, body=None):
+        status, answer = self.request(path, body)
+        if status >= 300:
+            sys.exit("%s %s: %s" % (path, body, json.dumps(answer, separators=(",", ":"))))
+        return answer
 
     def begin(self, name, path="/wallet", timeout_ms=600000):
         """A transaction with one participant; its xid."""

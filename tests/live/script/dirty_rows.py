@@ -268,6 +268,7 @@ def test_only_give_back_follows_a_row_that_changed_again(s):
     resolve(0, xid, branch, "--give-back")
     s.holds("plain", "115 a, 100 a, 100 a")
     history_says(xid, "computed again for 1 row")
+    history_says(xid, "(id = 1): stock 114 -> 115")
 
 
 def test_a_retry_does_not_repeat_a_failed_give_back(s):
@@ -279,6 +280,151 @@ def test_a_retry_does_not_repeat_a_failed_give_back(s):
     w.tc.good("tx", "retry", xid, *SURE)
     resolve(0, xid, hung_branch(xid)["id"], "--keep-current")
     s.holds("plain", "300 a, 100 a, 100 a")
+
+
+def act(path, body, status, code=None):
+    got, answer = w.tc.request("transactions/" + path, {"reason": "test", **body})
+    check(f"{path} with {body}", (got, answer.get("code")) == (status, code), answer)
+    return answer
+
+
+def typed(branch, **values):
+    rows = [{k: row[k] for k in ("table", "key", "seen")} for row in branch["detail"]["rows"]]
+    return {"resolution": "values", "values": {"rows": [{**row, "choice": "values", "values": values} for row in rows]}}
+
+
+COLUMNS = {
+    "postgresql": "b bigint NOT NULL, d numeric(6,2), t varchar(5), c char(3), day date, at timestamp(0), f real,"
+    " z timestamptz, flag boolean, o cents, u int UNIQUE",
+    "mysql": "b bigint NOT NULL, d decimal(6,2), t varchar(5), c char(3), day date, at datetime, f float,"
+    " z timestamp(3) NULL, flag enum('t', 'it''s'), o varchar(5) CHARSET latin1, u int UNIQUE",
+}
+
+
+def dirty_typed_row(s):
+    domain = "DROP DOMAIN IF EXISTS cents; CREATE DOMAIN cents numeric(6,2);" if s.kind == "postgresql" else ""
+    w.sql(
+        s.dsn,
+        f"DROP TABLE IF EXISTS kinds; {domain} CREATE TABLE kinds (id int PRIMARY KEY, {COLUMNS[s.kind]});"
+        "INSERT INTO kinds (id, b, u) VALUES (1, 10000, 1), (2, 0, 2)",
+    )
+    xid = s.branches("UPDATE kinds SET b = b - 60")
+    s.outside("UPDATE kinds SET b = 77 WHERE id = 1")
+    branch = hangs(xid)
+    return xid, branch, f"{xid}/branches/{branch['id']}/resolve"
+
+
+def test_a_value_is_stored_as_typed_or_not_at_all(s):
+    xid, branch, path = dirty_typed_row(s)
+    mysql = s.kind == "mysql"
+    for column, value, why in (
+        *(("b", text, "not_integer") for text in ("9,940", "", "1000.6", " 5", "1e3")),
+        ("b", "9" * 20, "out_of_range"),
+        ("b", None, "not_null"),
+        ("b", 5, "not_text"),
+        ("d", "7.999", "too_precise"),
+        ("d", "10000", "out_of_range"),
+        ("d", "7,5", "not_number"),
+        ("t", "sixsix", "too_long"),
+        ("t", "five  ", "too_long"),
+        ("c", "a ", "blanks"),
+        ("day", "2023-02-29", "not_date"),
+        ("day", "01/02/2023", "not_date"),
+        ("at", "2023-01-02 03:04:05.6", "too_precise"),
+        ("at", "2023-01-02 24:04:05", "not_timestamp"),
+        ("z", "2023-01-02 03:04:05+08", "not_timestamp"),
+        ("f", "0.1234567891", "too_precise"),
+        ("flag", "T", "not_member" if mysql else "not_boolean"),
+        ("id", "2", "not_writable"),
+        ("nowhere", "2", "no_column"),
+    ):
+        for query in ("?dry_run=1", ""):
+            refused = act(path + query, typed(branch, **{column: value}), 422, "value_refused")["refused"]
+            check_equal(f"the refusal of {value!r}", (refused["column"], refused["why"]), (column, why))
+
+    # Only the database can judge these.
+    for column, value, words in (
+        ("f", "16777217", "would store"),
+        ("o", "\u4e2d" if mysql else "7.999", "varchar(5)" if mysql else '"8.00"'),
+        ("u", "2", "(u int"),
+    ):
+        act(path, typed(branch, **{column: value}), 200)
+        branch = hung_branch(xid)
+        error = branch["last_error"]
+        check("the error", error.startswith("the resolution is refused") and words in error, error)
+        check("another chance", branch["detail"]["rows"] and "resolution" not in branch, branch)
+    w.tc.good("tx", "retry", xid, *SURE)
+    check("the retry repeats no value", "changed from outside" in hung_branch(xid)["last_error"])
+    s.holds("kinds", "77 1, -60 2", "b, u")
+
+    good = {"b": "-9223372036854775808", "d": "7.5", "t": "\u4e2d\u6587abc", "c": "a", "day": "2024-02-29"}
+    good |= {"at": "2023-01-02 03:04:05", "f": "0.1", "flag": "it's" if mysql else "t", "o": "7.50", "u": "3"}
+    good["z"] = "2023-01-02 03:04:05.50" + ("" if mysql else "+00")
+    act(path, typed(branch, **good), 200)
+    check("it is rolled back", settled(xid)["status"] == "Rollbacked", w.tc.api("transactions/" + xid))
+    s.holds("kinds WHERE id = 1", "-9223372036854775808 7.50 5 2024-02-29 0.1", "b, d, char_length(t), day, f")
+    s.holds("kinds WHERE id = 2", "0", "b")
+    history_says(xid, "b 77 -> -9223372036854775808")
+
+
+def test_a_preview_lists_what_else_is_rolled_back(s):
+    xid = s.branches(take("plain") + "BEGIN;" + take("plain") + "UPDATE plain SET stock = 101 WHERE id = 2; COMMIT;")
+    s.outside("UPDATE plain SET stock = 77 WHERE id = 1")
+    branch = hangs(xid)
+    path = f"{xid}/branches/{branch['id']}/resolve?dry_run=1"
+    answer = act(path, {"resolution": "use_undo"}, 200)
+    check("it comes first", answer["change"]["changes"][0].startswith("the rest of the transaction"), answer)
+    preview = answer["preview"]
+    check_equal(
+        "the other row",
+        [(row["key"], row["columns"]) for row in preview["rest"]["rows"]],
+        [({"id": "2"}, [{"name": "stock", "now": "101", "new": "100"}])],
+    )
+    check("the time", preview["read_at"].endswith("Z"), preview)
+    (other,), (stock,) = preview["rest"]["branches"], preview["rows"][0]["columns"]
+    if s.captured:
+        check("both branches at once", other["included"] and stock["new"] == "100", preview)
+    else:
+        check("the older branch", other["rows"][0]["same_row"] and stock["new"] == "99", preview)
+        check_equal("the change", stock["change"], "+22")
+    shown = resolve(0, xid, branch["id"], "--keep-current", "--dry-run")
+    check("the CLI", shown.startswith("the rest of") and "(id = 2) is restored: stock 101 -> 100" in shown, shown)
+
+    w.tc.good("tx", "stop", xid, *SURE)
+    check("a pause", "paused" in act(path.split("?")[0], {"resolution": "use_undo"}, 200)["change"]["warnings"][0])
+    answer = act(xid + "/resume?dry_run=1", {}, 200)
+    check("resume names it", "the waiting resolution" in str(answer["change"]) and answer["preview"]["rows"], answer)
+    rolls_back(xid, "resume")
+    s.holds("plain", "100 a, 100 a, 100 a")
+
+
+def test_a_deleted_row_and_too_many_rows(s):
+    xid = s.branches(take("plain"))
+    s.outside("DELETE FROM plain WHERE id = 1")
+    branch = hangs(xid)
+    path = f"{xid}/branches/{branch['id']}/resolve"
+    (row,) = act(path + "?dry_run=1", typed(branch, stock="5"), 200)["preview"]["rows"]
+    shown = {column["name"]: column.get("new", "none") for column in row["columns"]}
+    check_equal("the action", row["action"], "insert")
+    act(path, typed(branch, stock="5"), 200)
+    settled(xid)
+    s.holds("plain WHERE id = 1", f"{shown['stock']} {shown['title']}", "stock, coalesce(title, 'none')")
+
+    w.sql(s.dsn, "INSERT INTO plain (id, stock) VALUES " + ", ".join(f"({i}, 100)" for i in range(10, 160)))
+    xid = s.branches(take("plain", "id >= 10"))
+    s.outside("UPDATE plain SET stock = 7 WHERE id >= 10")
+    branch = hangs(xid)
+    path, body = f"{xid}/branches/{branch['id']}/resolve", typed(branch, stock="8")
+    act(path, body, 422, "resolution_incomplete")
+    body["values"] |= {"choice": "keep", "seen": "0"}
+    act(path, body, 409, "changed")
+    body["values"]["seen"] = branch["detail"]["seen"]
+    answer = act(path + "?dry_run=1", body, 200)
+    check_equal("the others", (answer["preview"]["unlisted"], answer["preview"]["unlisted_action"]), (50, "keep"))
+    act(path, {**body, "revision": answer["revision"]}, 200)
+    settled(xid)
+    s.holds("plain WHERE id >= 10", str(100 * 8 + 50 * 7), "sum(stock) AS id")
+    act(path, {**body, "revision": answer["revision"]}, 409, "changed")
 
 
 def incident_of(xid):

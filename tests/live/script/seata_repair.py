@@ -147,6 +147,8 @@ def test_each_resolution():
     repaired(hang(CHECKOUT, GO), ["1 137 old", "2 2 b"], "--give-back")
     repaired(hang(CHECKOUT, "serializer=jackson&compressorType=GZIP"), ["1 77 new", "2 2 b"], "--keep-current")
     tx = hang(CHECKOUT)
+    for values in ({"money": "9,940"}, {"note": "x" * 10}, {"at": "2023-02-30 00:00:00"}):
+        refused(tx, "as typed", "--undo", db.dsn, *values_file({"choice": "values", "values": values}))
     repaired(tx, ["1 5 new", "2 2 b"], *values_file({"choice": "values", "values": {"money": "5"}}))
     check("the audit log names it", "resolved in the database with --values: checked" in w.good("audit"))
 

@@ -416,6 +416,11 @@ static void test_nobody_there_is_said(void **state)
 	EXPECT_IN(t.err, "is not a valid server URL");
 }
 
+#define VALUES(columns)                                                              \
+	"{\"choice\":\"keep\",\"rows\":[{\"table\":\"stock\",\"key\":{\"id\":\"1\"," \
+	"\"shop\":\"b\\u001b[2Jx\"},\"choice\":\"values\",\"values\":{" columns      \
+	"}}]}"
+
 static void test_resolve_sends_what_was_decided(void **state)
 {
 	char command[200];
@@ -477,12 +482,26 @@ static void test_resolve_sends_what_was_decided(void **state)
 	assert_memory_equal(w.text, "{\"choice\":\"keep\",\"n\":1.50}", 26);
 	EXPECT_IN(t.err, "a choice without \"seen\"");
 	EXPECT(0,
-	       "tx resolve 11 7 --wait 0 --values - -r r -y <<X\n{\"rows\":[{\"seen\":\"9f\"}]}\nX\n");
+	       "tx resolve 11 7 --wait 0 --values - -r r -y <<X\n{\"rows\":[{\"table\":\"t\","
+	       "\"key\":{\"id\":\"1\"},\"choice\":\"keep\",\"seen\":\"9f\"}]}\nX\n");
 	assert_null(strstr(t.err, "warning"));
 	(void)snprintf(command, sizeof command, "/tmp/treaty-cli-%d.json",
 		       (int)getpid());
 	(void)unlink(command);
-	EXPECT(0, "tx resolve 11 7 --wait 0 --values - -r r -y <<X\n{}\nX\n");
+	EXPECT(5, "tx resolve 11 7 --wait 0 --values - -r r -y <<X\n{}\nX\n");
+	EXPECT_IN(t.err, "no choice for 1 of the 1 dirty rows");
+	/* This report is that of release 0.9.0, which would store anything. */
+	world.branches[0].detail = bytes_of(difference);
+	restart();
+	EXPECT(5, "tx resolve 11 7 --values - -r r -y <<X\n" VALUES(
+			  "\"amount\":\"9,940\"") "\nX\n");
+	EXPECT_IN(t.err, "is int, and would not hold \"9,940\" as typed");
+	EXPECT(5, "tx resolve 11 7 --values - -r r -y <<X\n" VALUES(
+			  "\"unlisted\":\"1\"") "\nX\n");
+	EXPECT_IN(t.err, "upgrade it");
+	EXPECT(0, "tx resolve 11 7 --wait 0 --values - -r r -y <<X\n" VALUES(
+			  "\"amount\":\"9940\"") "\nX\n");
+	EXPECT_IN(t.out, "its agent has not listed them");
 }
 
 static void test_the_difference_is_given_back_where_it_can_be(void **state)

@@ -506,7 +506,7 @@ static void test_one_is_shown_with_branches_and_history(void **state)
 		"\"given_up_count\":0,\"ended\":null,\"check\":"
 		"null,\"machine\":null,"
 		"\"version\":"
-		"null,\"business_key\":null,\"awaited\":null,\"unconfirmed\":null,"
+		"null,\"business_key\":null,\"awaited\":null,\"needs_attention\":true,\"unconfirmed\":null,"
 		"\"branches\":[{"
 		"\"id\":\"18446744073709551615\",\"mode\":\"AT\","
 		"\"status\":\"PhaseTwo_RollbackFailed_Unretryable\","

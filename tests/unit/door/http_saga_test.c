@@ -187,7 +187,7 @@ static void test_a_run_is_shown_by_the_core_or_the_archive(void **state)
 	EXPECT_TOLD(
 		200,
 		"\"machine\":\"buy\",\"version\":\"1.0\","
-		"\"business_key\":\"o-7\",\"awaited\":null,\"unconfirmed\":null,\"run\":{"
+		"\"business_key\":\"o-7\",\"awaited\":null,\"needs_attention\":true,\"unconfirmed\":null,\"run\":{"
 		"\"b\":[]},"
 		"\"branches\":[],\"history\":[],\"timeline\":[]}",
 		.type = RQ_SAGA_SHOW, .detail = BYTES("{\"b\":[]}"));

@@ -939,7 +939,6 @@ static void test_a_malformed_decision_changes_nothing(void **state)
 		ROW("{\"id\":\"1\"}", "\"choice\":\"keep\",\"seen\":7"),
 		ROW1("{\"id\":\"2\"}"),
 		ROW1("{\"balance\":5}"),
-		ROW1("{\"balance\":null}"),
 		ROW1("{\"twice\":\"5\"}"),
 		ROW1("{\"nothing\":\"5\"}"),
 		ROW1("[]"),
@@ -954,6 +953,12 @@ static void test_a_malformed_decision_changes_nothing(void **state)
 		assert_int_equal(check(f), E_DIRTY);
 		says(f, "\"dirty\":\"2\"");
 	}
+	assert_int_equal(resolve(f, ROW1("{\"balance\":null}")), E_INVALID);
+	says(f, "the column is NOT NULL");
+	assert_int_equal(resolve(f, ROW1("{\"balance\":\"7.999\"}")),
+			 E_INVALID);
+	says(f, "numeric(10,2)");
+	assert_int_equal(check(f), E_DIRTY);
 }
 
 static void test_a_long_difference_is_cut(void **state)

@@ -68,122 +68,44 @@ void difference_cell(struct table *t, const cJSON *value)
 	table_cell(t, buf_bytes(&text));
 }
 
-/* What a resolution does to one dirty row. */
-struct effect {
-	const char *state; /* "before" or "now": the row gets that state, */
-	const cJSON *
-		values; /* or these values. With neither, there is no NEW VALUE */
-	const char *remark; /* or NULL */
-};
-
 static bool is_absent(const cJSON *row, const char *state)
 {
 	return bytes_equal(json_string(row, state), BYTES("absent"));
 }
 
-static bool is_outdated(const cJSON *decision, const cJSON *reported)
+static const char *const heads[] = { "COLUMN", "TYPE",    "BEFORE",
+				     "AFTER",  "CURRENT", "NEW VALUE" };
+
+/* `row` is the report's. */
+static void put_states(struct table *t, const cJSON *row, const cJSON *column)
 {
-	return json_member(decision, "seen") && json_member(reported, "seen") &&
-	       !bytes_equal(json_string(decision, "seen"),
-			    json_string(reported, "seen"));
+	static const char *const states[] = { "before", "after", "now" };
+
+	table_cell(t, json_string(column, "name"));
+	table_cell(t, json_string(column, "type"));
+	for (size_t i = 0; i < ARRAY_LEN(states); i++)
+		difference_cell(t, is_absent(row, states[i])
+					   ? NULL
+					   : json_member(column, states[i]));
 }
 
-static struct effect effect_of(const cJSON *resolution, const cJSON *detail,
-			       const cJSON *row)
+static void print_reported_columns(struct cli *c, const cJSON *row)
 {
-	const cJSON *decision = resolution, *entry, *values;
-	struct effect e = { 0 };
-	struct bytes choice;
-
-	cJSON_ArrayForEach(entry, json_member(resolution, "rows"))
-	{
-		if (bytes_equal(json_string(entry, "table"),
-				json_string(row, "table")) &&
-		    cJSON_Compare(json_member(entry, "key"),
-				  json_member(row, "key"), true))
-			decision = entry;
-	}
-	choice = json_string(decision, "choice");
-	values = bytes_equal(choice, BYTES("values"))
-			 ? json_member(decision, "values")
-			 : NULL;
-	if (is_outdated(resolution, detail) ||
-	    (decision != resolution && is_outdated(decision, row)))
-		e.remark =
-			"\"seen\" is not that of this report, so the row stays dirty";
-	else if (bytes_equal(choice, BYTES("keep")))
-		e.state = "now";
-	else if (bytes_equal(choice, BYTES("undo")))
-		e.state = "before";
-	else if (cJSON_IsObject(values))
-		e.values = values;
-	else if (!cJSON_IsNull(values))
-		e.remark =
-			"the resolution has no choice for this row, so it stays dirty";
-	if (e.remark)
-		return e;
-	if (cJSON_IsNull(values) || (e.state && is_absent(row, e.state)))
-		return (struct effect){
-			.remark = is_absent(row, "now")
-					  ? "the row stays absent"
-					  : "the row will be deleted"
-		};
-	if (is_absent(row, "now"))
-		e.remark = "the row will be inserted";
-	return e;
-}
-
-static bool lists_column(const cJSON *columns, const char *name)
-{
-	const cJSON *column;
-
-	cJSON_ArrayForEach(column, columns)
-	{
-		if (bytes_equal(json_string(column, "name"), bytes_of(name)))
-			return true;
-	}
-	return false;
-}
-
-static void print_columns(struct cli *c, const cJSON *row,
-			  const struct effect *e)
-{
-	static const char *const heads[] = { "COLUMN", "TYPE",    "BEFORE",
-					     "AFTER",  "CURRENT", "NEW VALUE" };
-	const cJSON *columns = json_member(row, "columns"), *column, *value;
+	const cJSON *back = json_member(row, "back"), *column;
 	struct table t;
 
-	if (cJSON_GetArraySize(columns) + cJSON_GetArraySize(e->values) == 0)
-		return;
-	table_init(&t, c, heads, ARRAY_LEN(heads) - (!e->state && !e->values));
+	table_init(&t, c, heads, ARRAY_LEN(heads) - !cJSON_IsObject(back));
 	t.indent = 4;
-	cJSON_ArrayForEach(column, columns)
+	cJSON_ArrayForEach(column, json_member(row, "columns"))
 	{
-		table_cell(&t, json_string(column, "name"));
-		table_cell(&t, json_string(column, "type"));
-		difference_cell(&t, json_member(column, "before"));
-		difference_cell(&t, json_member(column, "after"));
-		difference_cell(&t, json_member(column, "now"));
-		if (e->state)
-			difference_cell(&t, json_member(column, e->state));
-		else if (member_named(e->values, column))
-			difference_cell(&t, member_named(e->values, column));
-		else if (e->values)
-			table_cell(&t, is_absent(row, "now")
-					       ? BYTES("(not given)")
-					       : BYTES("(kept)"));
+		put_states(&t, row, column);
+		if (member_named(back, column))
+			difference_cell(&t, member_named(back, column));
+		else if (cJSON_IsObject(back))
+			table_cell(&t, BYTES("(kept)"));
 	}
-	/* The report leaves out the columns that nobody has changed. */
-	cJSON_ArrayForEach(value, e->values)
-	{
-		if (lists_column(columns, value->string))
-			continue;
-		table_cell(&t, bytes_of(value->string));
-		for (size_t i = 2; i < ARRAY_LEN(heads); i++)
-			difference_cell(&t, NULL);
-		difference_cell(&t, value);
-	}
-	table_print(&t);
+	if (t.n_cells > 0)
+		table_print(&t);
 }
 
 static void put_key(struct buf *out, const cJSON *key)
@@ -226,7 +148,7 @@ static void put_member(struct buf *out, const char *before, const cJSON *row,
 	put_safe(out, text);
 }
 
-static void print_row(struct cli *c, const cJSON *row, struct effect effect)
+static void print_row_head(struct cli *c, const cJSON *row)
 {
 	struct buf *out = &c->out;
 
@@ -248,9 +170,6 @@ static void print_row(struct cli *c, const cJSON *row, struct effect effect)
 		put_member(out, "    ", row, "reason");
 	if (json_string(row, "reason").len > 0)
 		buf_put_char(out, '\n');
-	print_columns(c, row, &effect);
-	if (effect.remark)
-		buf_printf(out, "    %s\n", effect.remark);
 }
 
 /* Of another make: as it came. */
@@ -307,12 +226,14 @@ bool can_give_back_columns(const cJSON *detail)
 	       difference_count(detail) <= (uint64_t)cJSON_GetArraySize(rows);
 }
 
-void print_difference(struct cli *c, const cJSON *detail)
+static void print_read_time(struct cli *c, const cJSON *report)
 {
-	print_preview(c, detail, NULL);
+	put_member(&c->out, "  CURRENT was read at ", report, "read_at");
+	if (json_string(report, "read_at").len > 0)
+		buf_put_char(&c->out, '\n');
 }
 
-void print_preview(struct cli *c, const cJSON *detail, const cJSON *resolution)
+void print_difference(struct cli *c, const cJSON *detail)
 {
 	const cJSON *rows = json_member(detail, "rows"), *row;
 	uint64_t shown = 0, dirty = difference_count(detail);
@@ -323,17 +244,206 @@ void print_preview(struct cli *c, const cJSON *detail, const cJSON *resolution)
 	}
 	cJSON_ArrayForEach(row, rows)
 	{
-		const cJSON *back = json_member(row, "back");
-
-		print_row(c, row,
-			  resolution ? effect_of(resolution, detail, row)
-				     : (struct effect){
-					       .values = cJSON_IsObject(back)
-								 ? back
-								 : NULL });
+		print_row_head(c, row);
+		print_reported_columns(c, row);
 		shown++;
 	}
 	if (dirty > shown)
 		buf_printf(&c->out, "  … and %llu more dirty rows\n",
 			   (unsigned long long)(dirty - shown));
+	print_read_time(c, detail);
+}
+
+/* ---- a resolution's preview ---- */
+
+static bool text_is(const cJSON *object, const char *name, const char *text)
+{
+	return bytes_equal(json_string(object, name), bytes_of(text));
+}
+
+static void put_safe_value(struct buf *out, const cJSON *value)
+{
+	struct buf text;
+
+	buf_init(&text, out->mem);
+	put_value(&text, value);
+	put_safe(out, buf_bytes(&text));
+	buf_fini(&text);
+}
+
+static void print_omitted(struct buf *out, const cJSON *object,
+			  const char *name, const char *what)
+{
+	if (json_count(object, name) > 0)
+		buf_printf(out, "  … and %llu more %s\n",
+			   (unsigned long long)json_count(object, name), what);
+}
+
+static void print_restored_row(struct buf *out, const cJSON *row)
+{
+	const char *between = ": ";
+	const cJSON *column;
+
+	put_member(out, "  ", row, "table");
+	buf_put_text(out, " (");
+	put_key(out, json_member(row, "key"));
+	buf_put_text(out, text_is(row, "action", "delete") ? ") is deleted"
+			  : text_is(row, "action", "insert")
+				  ? ") is inserted again"
+				  : ") is restored");
+	cJSON_ArrayForEach(column, json_member(row, "columns"))
+	{
+		put_member(out, between, column, "name");
+		buf_put_char(out, ' ');
+		put_safe_value(out, json_member(column, "now"));
+		buf_put_text(out, " -> ");
+		put_safe_value(out, json_member(column, "new"));
+		between = ", ";
+	}
+	buf_put_char(out, '\n');
+}
+
+static void print_other_branch(struct buf *out, const cJSON *branch)
+{
+	const bool pending = text_is(branch, "state", "pending");
+	const char *between = ": ";
+	bool same_row = false;
+	const cJSON *row;
+
+	put_member(out, "  branch ", branch, "id");
+	put_member(out, ", ", branch, "mode");
+	put_member(out, " on ", branch,
+		   json_member(branch, "database") ? "database" : "resource");
+	buf_put_text(
+		out,
+		text_is(branch, "state", "done") ? ", is already rolled back"
+		: !pending ? ", was force-completed, and is not rolled back"
+		: json_flag(branch, "included")
+			? ", is rolled back together with this one, and its rows are listed here"
+			: ", is rolled back too");
+	cJSON_ArrayForEach(row, json_member(branch, "rows"))
+	{
+		put_member(out, between, row, "key");
+		buf_put_text(out, json_flag(row, "same_row") ? " (the same row)"
+							     : "");
+		same_row |= json_flag(row, "same_row");
+		between = ", ";
+	}
+	if (json_count(branch, "omitted") > 0)
+		buf_printf(out, ", and %llu more",
+			   (unsigned long long)json_count(branch, "omitted"));
+	buf_put_char(out, '\n');
+	if (same_row && pending)
+		buf_put_text(
+			out,
+			"    it then changes the same row again or finds it dirty, so the values shown here may not be final\n");
+}
+
+static void print_rest(struct cli *c, const cJSON *rest)
+{
+	struct buf *out = &c->out;
+	const cJSON *item;
+
+	paint(c, PAINT_BOLD);
+	buf_put_text(out, "the rest of the transaction is still rolled back:");
+	paint(c, PAINT_PLAIN);
+	buf_put_char(out, '\n');
+	cJSON_ArrayForEach(item, json_member(rest, "rows"))
+		print_restored_row(out, item);
+	if (!json_flag(rest, "known"))
+		buf_put_text(
+			out,
+			"  every other row of this branch is restored; its agent has not listed them\n");
+	else if (cJSON_GetArraySize(json_member(rest, "rows")) == 0 &&
+		 json_count(rest, "omitted") == 0)
+		buf_put_text(out,
+			     "  this branch has no other row to restore\n");
+	cJSON_ArrayForEach(item, json_member(rest, "locks"))
+	{
+		buf_put_text(out, "  the branch has locked ");
+		put_safe_value(out, item);
+		buf_put_char(out, '\n');
+	}
+	print_omitted(out, rest, "omitted", "rows of this branch");
+	cJSON_ArrayForEach(item, json_member(rest, "branches"))
+		print_other_branch(out, item);
+	print_omitted(out, rest, "branches_omitted", "branches");
+}
+
+static void print_resolved_row(struct cli *c, const cJSON *reported,
+			       const cJSON *row)
+{
+	const bool remains = !text_is(row, "action", "delete") &&
+			     !text_is(row, "action", "absent");
+	const cJSON *column;
+	struct table t;
+
+	print_row_head(c, reported);
+	table_init(&t, c, heads, ARRAY_LEN(heads) - !remains);
+	t.indent = 4;
+	cJSON_ArrayForEach(column, json_member(row, "columns"))
+	{
+		put_states(&t, reported, column);
+		if (!remains)
+			continue;
+		if (text_is(column, "source", "default"))
+			table_cell(&t, BYTES("(default)"));
+		else if (text_is(column, "source", "kept") &&
+			 text_is(row, "action", "update"))
+			table_cell(&t, BYTES("(kept)"));
+		else
+			difference_cell(&t, json_member(column, "new"));
+	}
+	if (t.n_cells > 0)
+		table_print(&t);
+	cJSON_ArrayForEach(column, json_member(row, "columns"))
+	{
+		if (json_flag(row, "recomputed") &&
+		    json_member(column, "change")) {
+			put_member(&c->out, "    the revert adds ", column,
+				   "change");
+			put_member(&c->out, " to ", column, "name");
+			buf_put_text(&c->out,
+				     ", whatever its value is by then\n");
+		}
+		if (json_flag(column, "unchecked")) {
+			put_member(&c->out, "    only the database can check ",
+				   column, "name");
+			buf_put_text(
+				&c->out,
+				"; unless it is stored as typed, nothing is written\n");
+		}
+	}
+	buf_put_text(&c->out, text_is(row, "action", "absent")
+				      ? "    the row stays absent\n"
+			      : text_is(row, "action", "delete")
+				      ? "    the row will be deleted\n"
+			      : text_is(row, "action", "insert")
+				      ? "    the row will be inserted\n"
+				      : "");
+}
+
+void print_preview(struct cli *c, const cJSON *detail, const cJSON *preview)
+{
+	const cJSON *rows = json_member(preview, "rows"), *row;
+	int i = 0;
+
+	print_rest(c, json_member(preview, "rest"));
+	if (cJSON_GetArraySize(rows) == 0)
+		return;
+	buf_put_text(&c->out,
+		     "the resolution decides only these dirty rows:\n");
+	cJSON_ArrayForEach(row, rows)
+	{
+		print_resolved_row(
+			c, cJSON_GetArrayItem(json_member(detail, "rows"), i++),
+			row);
+	}
+	print_omitted(&c->out, preview, "unlisted",
+		      text_is(preview, "unlisted_action", "keep")
+			      ? "dirty rows, which are kept"
+		      : text_is(preview, "unlisted_action", "undo")
+			      ? "dirty rows, which get their before images"
+			      : "dirty rows");
+	print_read_time(c, preview);
 }

@@ -11,8 +11,8 @@
 
 /* NEW VALUE is what --give-back would write. */
 void print_difference(struct cli *c, const cJSON *detail);
-/* NEW VALUE is what `resolution` will write; see plan_resolve(). */
-void print_preview(struct cli *c, const cJSON *detail, const cJSON *resolution);
+/* `preview` is what preview_make() has made of `detail`. */
+void print_preview(struct cli *c, const cJSON *detail, const cJSON *preview);
 /* Every dirty row says what it is without the branch's change: "back". */
 bool can_give_back(const cJSON *detail);
 /* --give-back with a column list can revert at least one column. */

@@ -15,6 +15,7 @@
 #include "tc/cli/say.h"
 #include "tc/cli/send.h"
 #include "tc/cli/turn.h"
+#include "undo/preview.h"
 
 /*
  * treaty tx resolve. An agent's branch is resolved by its agent, through the coordinator.
@@ -191,23 +192,51 @@ static int note_back(struct resolve *o, const cJSON *detail)
 	return EXIT_OK;
 }
 
-/* Shows what the chosen option will write. Call it after note_back(). */
-static void preview(struct resolve *o, const cJSON *detail)
+static int refuse_repair(const struct resolve *o, const char *what,
+			 struct bytes why)
 {
-	cJSON *resolution;
+	struct buf text;
 
-	if (o->cli->json)
-		return;
-	resolution = cJSON_Parse(o->undo   ? "{\"choice\":\"undo\"}"
-				 : o->keep ? "{\"choice\":\"keep\"}"
-					   : buf_text(&o->values));
-	if (resolution)
-		print_preview(o->cli, detail, resolution);
-	else if (o->back)
-		print_difference(o->cli, detail);
-	else
-		o->cli->out.error = E_NOMEM;
-	cJSON_Delete(resolution);
+	buf_init(&text, &o->cli->arena.as_mem);
+	put_safe(&text, why);
+	if (cli_flush(o->cli) == EXIT_OK)
+		complain("branch %s of %s was not changed: %s%s", o->branch,
+			 o->xid, what, buf_text(&text));
+	return EXIT_REFUSED;
+}
+
+static enum resolution resolution_of(const struct resolve *o)
+{
+	return o->undo   ? RESOLVE_USE_UNDO
+	       : o->keep ? RESOLVE_KEEP_CURRENT
+			 : RESOLVE_VALUES;
+}
+
+/* Shows what the chosen option will write, or refuses it. Call it after note_back(). It does not
+ * ask treatyd, which knows no rows of a Seata client, and may be too old to check values. */
+static int preview(struct resolve *o, const cJSON *branches,
+		   const cJSON *detail)
+{
+	const struct preview_input input = { .branches = branches,
+					     .branch = bytes_of(o->branch),
+					     .report = detail,
+					     .resolution = resolution_of(o),
+					     .values = buf_bytes(&o->values) };
+	struct preview made;
+	const int rc = preview_make(&made, &o->cli->arena, &input);
+	cJSON *document =
+		rc == OK ? cJSON_Parse(buf_text(&made.document)) : NULL;
+
+	if (rc != OK && rc != E_NOMEM)
+		return refuse_repair(o, "", buf_bytes(&made.why));
+	if (!document) {
+		complain("out of memory; nothing was sent");
+		return EXIT_FAILED;
+	}
+	if (!o->cli->json)
+		print_preview(o->cli, detail, document);
+	cJSON_Delete(document);
+	return EXIT_OK;
 }
 
 /* The caller frees *a in any case. */
@@ -256,7 +285,8 @@ static bool lacks_seen(struct buf *values)
 }
 
 /* Shows the preview, and puts the request into o->order. */
-static int prepare_resolution(struct resolve *o, const cJSON *branch)
+static int prepare_resolution(struct resolve *o, const cJSON *tx,
+			      const cJSON *branch)
 {
 	cJSON *detail = cJSON_GetObjectItemCaseSensitive(branch, "detail");
 	const char *seen = cJSON_GetStringValue(json_member(detail, "seen"));
@@ -269,8 +299,11 @@ static int prepare_resolution(struct resolve *o, const cJSON *branch)
 		rc = note_back(o, detail);
 	else if (!o->file)
 		note_rows(o, branch);
-	if (has_difference(branch))
-		preview(o, detail);
+	if (rc == EXIT_OK &&
+	    bytes_equal(json_string(branch, "mode"), BYTES("AT")))
+		rc = preview(o, json_member(tx, "branches"), detail);
+	else if (has_difference(branch) && !o->cli->json)
+		print_difference(o->cli, detail);
 	if (rc != EXIT_OK)
 		return rc;
 	if ((o->undo || o->keep) && !cJSON_IsObject(detail) &&
@@ -315,7 +348,7 @@ static int resolve_by_agent(struct resolve *o, const cJSON *tx,
 	if (o->direct.database || o->seen)
 		return bad_order(
 			"--undo and --seen are for AT branches of Seata's clients; this branch is resolved without them");
-	rc = prepare_resolution(o, branch);
+	rc = prepare_resolution(o, tx, branch);
 	if (rc != EXIT_OK)
 		return rc;
 	explain_give_back(o);
@@ -431,8 +464,9 @@ static int add_branches(struct incident_repair *r, const cJSON *tx)
 			complain(
 				"branch %s of %s is a Seata client's; resolve it by itself, with --undo DSN",
 				o->branch, o->xid);
-		b->status = is_seata_at(branch) ? EXIT_REFUSED
-						: prepare_resolution(o, branch);
+		b->status = is_seata_at(branch)
+				    ? EXIT_REFUSED
+				    : prepare_resolution(o, tx, branch);
 		r->n_ready += b->status == EXIT_OK;
 	}
 	return OK;
@@ -607,19 +641,6 @@ static int resolve_incident(struct resolve *o)
 
 /* ---- a Seata client's branch ---- */
 
-static int refuse_repair(const struct resolve *o, const char *what,
-			 struct bytes why)
-{
-	struct buf text;
-
-	buf_init(&text, &o->cli->arena.as_mem);
-	put_safe(&text, why);
-	if (cli_flush(o->cli) == EXIT_OK)
-		complain("branch %s of %s was not changed: %s%s", o->branch,
-			 o->xid, what, buf_text(&text));
-	return EXIT_REFUSED;
-}
-
 static int check_turn(const struct resolve *o, const cJSON *tx,
 		      const cJSON *branch)
 {
@@ -642,7 +663,7 @@ static int check_turn(const struct resolve *o, const cJSON *tx,
 }
 
 /* Shows the dirty rows, and checks that the resolution suits them. */
-static int review_repair(struct resolve *o, struct repair *r)
+static int review_repair(struct resolve *o, const cJSON *tx, struct repair *r)
 {
 	char seen[REPAIR_SEEN_SIZE];
 	const char *refusal = NULL;
@@ -666,8 +687,12 @@ static int review_repair(struct resolve *o, struct repair *r)
 		buf_put_text(
 			&o->cli->out,
 			"  no row is dirty: all changes of the branch will be undone\n");
-	else
-		preview(o, detail);
+	else if (rc == EXIT_OK && !refusal && (o->file || r->doubt.len == 0))
+		rc = preview(o,
+			     r->completed ? NULL : json_member(tx, "branches"),
+			     detail);
+	else if (!o->cli->json)
+		print_difference(o->cli, detail);
 	if (!o->cli->json && o->file)
 		undo_print_doubt(o->cli, buf_bytes(&r->doubt));
 	if (refusal)
@@ -721,11 +746,8 @@ static int apply_repair(struct resolve *o, struct repair *r)
 	int rc = buf_error(&o->values);
 
 	if (rc == OK)
-		rc = repair_apply(r,
-				  o->undo   ? RESOLVE_USE_UNDO
-				  : o->keep ? RESOLVE_KEEP_CURRENT
-					    : RESOLVE_VALUES,
-				  buf_bytes(&o->values), o->order.dry_run);
+		rc = repair_apply(r, resolution_of(o), buf_bytes(&o->values),
+				  o->order.dry_run);
 	if (rc == E_UNKNOWN) {
 		complain(
 			"the connection was lost while the repair of branch %s of %s was committed, so its outcome is unknown; "
@@ -748,6 +770,7 @@ static int apply_repair(struct resolve *o, struct repair *r)
 			"branch %s: the rows are repaired and the undo record is deleted\n",
 			o->branch);
 	o->order.revision = NULL;
+	o->order.seen[0] = '\0';
 	o->order.care = CARE_ASKED;
 	rc = order_run(&o->order);
 	if (rc != EXIT_OK)
@@ -775,7 +798,8 @@ static int resolve_in_database(struct resolve *o, const cJSON *tx,
 	if (rc == EXIT_OK)
 		rc = undo_open(o->cli, &o->direct, &r.db);
 	if (rc == EXIT_OK)
-		rc = review_repair(o, &r);
+		rc = review_repair(o, tx, &r);
+	order_saw(&o->order, tx);
 	if (rc == EXIT_OK)
 		rc = confirm(o);
 	if (rc == EXIT_OK)

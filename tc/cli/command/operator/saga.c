@@ -129,7 +129,7 @@ static void advise_undo(struct cli *c, const cJSON *tx)
 		   json_flag(tx, "hung") ? "retry the compensation:"
 					 : "retry the compensation now:",
 		   "saga resume");
-	if (json_flag(tx, "hung"))
+	if (json_member(tx, "can_skip"))
 		advise_way(
 			c, tx,
 			"skip the compensation (undo the step manually first):",

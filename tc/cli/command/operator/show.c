@@ -51,6 +51,7 @@ static void print_due(struct cli *c, const cJSON *tx)
 		{ "check", "next check", "" },
 		{ "delivery", "delivery", "" },
 		{ "answer", "response due", "" },
+		{ "wake", "wakes up", "" },
 		{ "", "next attempt", "" }, /* also if "next_due" is missing */
 	};
 	struct bytes next = json_string(tx, "next_due");

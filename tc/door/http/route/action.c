@@ -1,15 +1,19 @@
 #include "tc/door/http/routes.h"
 
+#include "base/decimal.h"
 #include "tc/door/http/body.h"
 #include "tc/door/http/order.h"
 #include "tc/door/http/reply.h"
 #include "tc/door/http/transaction.h"
+#include "tc/door/http/view.h"
+#include "undo/preview.h"
 
 /*
  * What an operator does to a transaction.
  *
  *   POST …/retry                {"reason","revision"}
  *   POST …/branches/{}/retry    {"reason","revision"}
+ *   POST …/resume               likewise, also of a branch
  *   POST …/branches/{}/resolve  {"resolution","values","rows","seen",
  *                                "reason","revision"}
  *
@@ -40,23 +44,135 @@ static const struct field members[] = {
 	FIELD(struct body, seen, FIELD_TEXT, false, 1000),
 };
 
+/* ---- the preview ---- */
+
+struct preview_search {
+	const struct request *request;
+	struct json branches;
+	struct branch_view found; /* .id 0: none */
+};
+
+static void collect_branch(void *ctx, struct branch_view b)
+{
+	struct preview_search *s = ctx;
+	const struct request *rq = s->request;
+
+	if (b.mode == MODE_AT &&
+	    !bytes_has_prefix(b.resource, BYTES(SEATA_PREFIX)) &&
+	    (rq->branch == b.id || rq->branch == 0) &&
+	    (rq->type == RQ_RESOLVE || b.resolution != RESOLVE_NONE))
+		s->found = b;
+	b.detail = BYTES("");
+	if (s->branches.out)
+		view_branch(&s->branches, &b, "");
+}
+
+/*
+ * Previews the resolution that the request gives, or the waiting one that it would apply. That
+ * of a dry run is kept in call->preview. False: *answer refuses the resolution.
+ */
+static bool preview_resolution(const struct http_api *api,
+			       struct http_call *call,
+			       struct http_answer *answer,
+			       const struct request *rq)
+{
+	const struct door_port *port = api->port;
+	const struct core *core = port->core(port->ctx);
+	const bool resolves = rq->type == RQ_RESOLVE;
+	struct preview_search search = { .request = rq };
+	struct preview preview;
+	struct gtx_view gtx;
+	struct buf branches, id;
+	cJSON *list, *report;
+	int rc;
+
+	/* The core refuses an outdated revision, and says why there is no such branch. */
+	if ((!resolves && !rq->dry_run) ||
+	    core_show(core, call->number, port->now_ms(port->ctx), &gtx,
+		      collect_branch, &search) != OK ||
+	    search.found.id == 0 ||
+	    (rq->revision && rq->revision != gtx.revision))
+		return true;
+	buf_init(&branches, &call->arena->as_mem);
+	json_init(&search.branches, &branches);
+	json_array(&search.branches, NULL);
+	REQUIRE(core_show(core, call->number, port->now_ms(port->ctx), &gtx,
+			  collect_branch, &search) == OK);
+	json_end(&search.branches);
+	buf_init(&id, &call->arena->as_mem);
+	decimal_put(&id, search.found.id);
+	list = cJSON_Parse(buf_text(&branches));
+	report = cJSON_ParseWithLength((const char *)search.found.detail.data,
+				       search.found.detail.len);
+	if (!list || buf_error(&id) != OK ||
+	    (!report && json_valid(search.found.detail)))
+		rc = E_NOMEM;
+	else
+		rc = preview_make(
+			&preview, call->arena,
+			&(struct preview_input){
+				.branches = list,
+				.branch = buf_bytes(&id),
+				.report = report,
+				.resolution = resolves
+						      ? rq->resolution
+						      : search.found.resolution,
+				.values = resolves ? rq->text
+						   : search.found.values,
+			});
+	cJSON_Delete(list);
+	cJSON_Delete(report);
+	if (rc == E_NOMEM) {
+		(void)http_no_memory(answer);
+		return false;
+	}
+	if (rc == OK && rq->dry_run)
+		call->preview = buf_bytes(&preview.document);
+	if (rc == OK || !resolves)
+		return true;
+	answer->refused = buf_bytes(&preview.refused);
+	http_problem(answer,
+		     rc == E_INVALID ? PROBLEM_VALUE_REFUSED
+		     : rc == E_STATE ? PROBLEM_INCOMPLETE
+				     : PROBLEM_CHANGED,
+		     "%s", buf_text(&preview.why));
+	return false;
+}
+
+static enum http_verdict order_with_preview(const struct http_api *api,
+					    struct http_call *call,
+					    struct http_answer *answer,
+					    enum request_type type,
+					    struct request *request)
+{
+	return order_about(api, call, answer, type, request) == HTTP_ASKED &&
+			       preview_resolution(api, call, answer, request)
+		       ? HTTP_ASKED
+		       : HTTP_ANSWERED;
+}
+
 enum http_verdict http_retry(const struct http_api *api, struct http_call *call,
 			     struct http_answer *answer,
 			     struct request *request)
 {
-	return order_about(api, call, answer, RQ_RETRY, request);
+	return order_with_preview(api, call, answer, RQ_RETRY, request);
+}
+
+enum http_verdict http_resume(const struct http_api *api,
+			      struct http_call *call,
+			      struct http_answer *answer,
+			      struct request *request)
+{
+	return order_with_preview(api, call, answer, RQ_RESUME, request);
 }
 
 /* ---- resolve ---- */
 
 static enum resolution resolution_of(struct bytes text)
 {
-	if (bytes_equal(text, BYTES("use_undo")))
-		return RESOLVE_USE_UNDO;
-	if (bytes_equal(text, BYTES("keep_current")))
-		return RESOLVE_KEEP_CURRENT;
-	if (bytes_equal(text, BYTES("values")))
-		return RESOLVE_VALUES;
+	for (enum resolution r = RESOLVE_USE_UNDO; r <= RESOLVE_VALUES; r++)
+		if (bytes_equal(text, bytes_of(view_resolution(r))))
+			return r;
 	return RESOLVE_NONE;
 }
 
@@ -185,5 +301,6 @@ enum http_verdict http_resolve(const struct http_api *api,
 		return HTTP_ANSWERED;
 	request->resolution = resolution_of(body.resolution);
 	request->text = body.values;
-	return HTTP_ASKED;
+	return preview_resolution(api, call, answer, request) ? HTTP_ASKED
+							      : HTTP_ANSWERED;
 }

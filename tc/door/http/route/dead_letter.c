@@ -148,7 +148,9 @@ static enum http_verdict only_dead(const struct http_api *api,
 	int rc = core_show(port->core(port->ctx), call->number,
 			   port->now_ms(port->ctx), &gtx, look_at, &found);
 
-	if (found.dead || rc != OK) /* why there is none, the core knows */
+	/* The core says why there is none, or that it has changed. */
+	if (found.dead || rc != OK ||
+	    (request->revision && request->revision != gtx.revision))
 		return HTTP_ASKED;
 	http_problem(answer, PROBLEM_NO_BRANCH,
 		     "branch %.*s of transaction %.*s is not a dead "
@@ -165,6 +167,7 @@ enum http_verdict http_letter_replay(const struct http_api *api,
 {
 	enum http_verdict v = http_retry(api, call, answer, request);
 
+	request->replay = true;
 	return v == HTTP_ASKED ? only_dead(api, call, answer, request) : v;
 }
 

@@ -3,6 +3,7 @@
 #include "tc/door/http/authorize.h"
 #include "tc/door/http/body.h"
 #include "tc/door/http/content.h"
+#include "tc/door/http/order.h"
 #include "tc/door/http/recipient.h"
 #include "tc/door/http/reply.h"
 #include "tc/door/http/route/list.h"
@@ -397,12 +398,14 @@ enum http_verdict http_message_said(const struct http_api *api,
 /* ---- one that is there ---- */
 
 struct cancel {
-	struct bytes why;
+	struct bytes why, reason, revision;
 	bool remaining;
 };
 
 static const struct field cancel_members[] = {
 	FIELD(struct cancel, why, FIELD_TEXT, false, REASON_MAX),
+	FIELD(struct cancel, reason, FIELD_TEXT, false, REASON_MAX),
+	FIELD(struct cancel, revision, FIELD_TEXT, false, REVISION_MAX),
 	FIELD(struct cancel, remaining, FIELD_FLAG, false, 0),
 };
 
@@ -470,16 +473,25 @@ enum http_verdict http_message_cancel(const struct http_api *api,
 				      struct request *request)
 {
 	struct cancel cancel = { .why = { 0 } };
+	bool dry_run;
 
 	if (!http_about(api, call, answer, RQ_CANCEL, request) ||
+	    !order_query(call, answer, &dry_run) ||
 	    !body_read(call, answer, cancel_members, ARRAY_LEN(cancel_members),
 		       &cancel))
 		return HTTP_ANSWERED;
+	request->remaining = cancel.remaining;
+	if (dry_run || cancel.reason.len > 0 || cancel.revision.data) {
+		const struct order order = { cancel.reason, cancel.revision };
+
+		return order_take(call, answer, &order, request)
+			       ? HTTP_ASKED
+			       : HTTP_ANSWERED;
+	}
 	request->text = cancel.why;
 	/* `treaty message cancel` also uses the local token, and has no operator's form. */
 	if (auth_allows(&call->actor, ACTION_OPERATE))
 		request->person = http_actor(call);
-	request->remaining = cancel.remaining;
 	return HTTP_ASKED;
 }
 

@@ -9,7 +9,7 @@
 /*
  * What an operator does when nothing else helps.
  *
- *   POST …/stop, …/resume, …/give-up       of a transaction or a branch
+ *   POST …/stop, …/give-up                 of a transaction or a branch
  *   POST …/delete                          of a transaction
  *   POST …/branches/{}/release  {"key"}    a lock key as it is shown
  *
@@ -20,14 +20,6 @@ enum http_verdict http_stop(const struct http_api *api, struct http_call *call,
 			    struct http_answer *answer, struct request *request)
 {
 	return order_about(api, call, answer, RQ_STOP, request);
-}
-
-enum http_verdict http_resume(const struct http_api *api,
-			      struct http_call *call,
-			      struct http_answer *answer,
-			      struct request *request)
-{
-	return order_about(api, call, answer, RQ_RESUME, request);
 }
 
 enum http_verdict http_forgo(const struct http_api *api, struct http_call *call,

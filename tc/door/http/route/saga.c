@@ -110,11 +110,6 @@ static bool is_definition(const struct reply *reply)
 	       reply->text.data[0] == '$';
 }
 
-static void put_archived_run(void *ctx, const struct archive *gtx)
-{
-	http_put_run(ctx, gtx->detail);
-}
-
 enum http_verdict http_saga_started(const struct http_api *api,
 				    struct http_call *call,
 				    const struct reply *reply,
@@ -146,7 +141,7 @@ enum http_verdict http_saga_started(const struct http_api *api,
 	    gtx_status_finished((int)reply->status) &&
 	    xid_parse(reply->xid, &coordinator, &number) == OK)
 		rc = store_archived_one(port->store(port->ctx), number,
-					put_archived_run, &j);
+					http_put_archived_run, &j);
 	if (rc == E_NOTFOUND)
 		http_put_run(&j, reply->detail);
 	json_end(&j);

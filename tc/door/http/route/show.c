@@ -40,6 +40,87 @@ void http_put_run(struct json *j, struct bytes run)
 		json_null(j, "run");
 }
 
+/* Copies an object with "abandoned" in place of its member `name`. */
+static void put_abandoned(struct buf *out, struct bytes object,
+			  struct bytes name);
+
+static bool is_settled(struct bytes task)
+{
+	static const char *const states[] = { "\"done\"", "\"refused\"",
+					      "\"unknown\"", "\"skipped\"",
+					      "\"dropped\"" };
+	struct bytes key, value;
+	struct json_walk w;
+
+	for (json_walk_init(&w, task); json_walk(&w, &key, &value);)
+		for (size_t i = 0; i < ARRAY_LEN(states); i++)
+			if (bytes_equal(key, BYTES("\"is\"")) &&
+			    bytes_equal(value, bytes_of(states[i])))
+				return true;
+	return false;
+}
+
+static void put_abandoned_path(struct buf *out, struct bytes path)
+{
+	struct bytes key, task;
+	struct json_walk w;
+	size_t n = 0;
+
+	buf_put_char(out, '[');
+	for (json_walk_init(&w, path); json_walk(&w, &key, &task);) {
+		buf_put_text(out, n++ ? "," : "");
+		if (is_settled(task))
+			buf_put(out, task);
+		else
+			put_abandoned(out, task, BYTES("\"is\""));
+	}
+	buf_put_char(out, ']');
+}
+
+static void put_abandoned(struct buf *out, struct bytes object,
+			  struct bytes name)
+{
+	struct bytes key, value;
+	struct json_walk w;
+	size_t n = 0;
+
+	buf_put_char(out, '{');
+	for (json_walk_init(&w, object); json_walk(&w, &key, &value);) {
+		if (bytes_equal(key, BYTES("\"failing\"")))
+			continue;
+		buf_put_text(out, n++ ? "," : "");
+		buf_put(out, key);
+		buf_put_char(out, ':');
+		if (bytes_equal(key, name))
+			buf_put_text(out, "\"abandoned\"");
+		else if (bytes_equal(key, BYTES("\"path\"")))
+			put_abandoned_path(out, value);
+		else
+			buf_put(out, value);
+	}
+	buf_put_char(out, '}');
+}
+
+/* The archive has a force-completed run as it stood, such as "hung". */
+void http_put_archived_run(void *json, const struct archive *gtx)
+{
+	struct json *j = json;
+	struct buf run;
+
+	if (gtx->mark == END_CONFIRMED || gtx->detail.len == 0 ||
+	    !json_valid(gtx->detail)) {
+		http_put_run(j, gtx->detail);
+		return;
+	}
+	buf_init(&run, j->out->mem);
+	put_abandoned(&run, gtx->detail, BYTES("\"status\""));
+	if (buf_error(&run) == OK)
+		http_put_run(j, buf_bytes(&run));
+	else
+		j->out->error = E_NOMEM;
+	buf_fini(&run);
+}
+
 static void each_branch(void *ctx, struct branch_view branch)
 {
 	struct parts *parts = ctx;
@@ -64,7 +145,7 @@ static void the_archived(void *ctx, const struct archive *gtx)
 	view_archived(parts->json, parts->coordinator, gtx);
 	view_unconfirmed(parts->json, gtx->unconfirmed);
 	if (parts->run)
-		http_put_run(parts->json, gtx->detail);
+		http_put_archived_run(parts->json, gtx);
 	json_array(parts->json, "branches");
 	parts->rc = archive_branches(gtx, parts->arena, each_past, parts->json);
 	json_end(parts->json);

@@ -9,6 +9,8 @@
 
 #include "tc/door/http/api.h"
 
+struct archive;
+
 /* One transaction in full; of another kind than this one (-1: any), it is not
  * found. Of a saga, `run` is what the core tells of an unfinished one; NULL:
  * the archive is asked. */
@@ -18,5 +20,7 @@ enum http_verdict http_show_kind(const struct http_api *api,
 				 const struct bytes *run);
 /* "run": JSON that the core made, or null. */
 void http_put_run(struct json *j, struct bytes run);
+/* The same of a finished run, to a struct json. */
+void http_put_archived_run(void *json, const struct archive *gtx);
 
 #endif

@@ -43,6 +43,7 @@ struct gtx_view {
 	uint64_t next_due_ms; /* from now; UINT64_MAX: nothing is due */
 	enum next_event next;
 	struct bytes last_error;
+	struct bytes rollback_reason; /* or empty */
 	enum gtx_kind kind;
 	struct bytes machine, version; /* of a saga */
 	struct bytes
@@ -334,12 +335,16 @@ struct peer_view {
 	uint64_t failed_wall_ms; /* it last could not, or did not answer */
 	uint64_t failing_wall_ms; /* only failures since; 0: it is well */
 	struct bytes last_error;  /* of the last failure */
+	uint64_t gone_wall_ms;    /* when it disconnected; 0: it has not */
 };
 
 /* Agents that said hello, and origins that are called; in no order. */
 void core_peers(const struct core *c, bool (*each)(void *ctx, struct peer_view),
 		void *ctx);
-/* What it can run phase two of. E_NOTFOUND. */
+/* Agents that have disconnected lately and not come back, newest first. */
+void core_gone_peers(const struct core *c, uint64_t wall_ms,
+		     bool (*each)(void *ctx, struct peer_view), void *ctx);
+/* What one of either kind can run phase two of. E_NOTFOUND. */
 MUST_CHECK int core_peer_resources(const struct core *c, uint64_t peer,
 				   bool (*each)(void *ctx, struct bytes name),
 				   void *ctx);
@@ -356,7 +361,15 @@ struct resource_view {
 	struct bytes last_error; /* that this one had there; or empty */
 	/* Somebody is connected, or is called, who takes what waits. */
 	bool served;
+	/* No agent has it, though a branch is on it or its last agent has gone lately. */
+	bool lacks_agent;
+	struct bytes application; /* of that agent or branch */
+	uint64_t gone_wall_ms;    /* when that agent went; 0: unknown */
 };
+
+/* Appends the gtx_filter.resource_ids for the filter's .resource. */
+void core_resources_named(const struct core *c, const struct gtx_filter *filter,
+			  struct buf *ids);
 
 /* Every resource that somebody offers or needs, in no order; sagas count where
  * they called last. Walks all that is unfinished, as core_census() does. */

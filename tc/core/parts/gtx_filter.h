@@ -8,8 +8,9 @@
 #include "base/base.h"
 
 struct gtx_filter {
-	unsigned kinds; /* bits 1 << enum gtx_kind; 0: any */
-	int status;     /* -1: any */
+	unsigned kinds;  /* bits 1 << enum gtx_kind; 0: any */
+	int status;      /* -1: any */
+	bool or_timeout; /* GTX_TIMEOUT_ROLLBACKED passes as well */
 	/* Only those that need an operator: stopped as a whole, too. */
 	bool hung;
 	bool late;         /* only those that are late (gtx_view.late_ms) */
@@ -31,6 +32,9 @@ struct gtx_filter {
 	struct bytes key_end;      /* its last words; empty: any */
 	struct bytes digits;       /* the last ones of its number; empty: any */
 	struct bytes resource;     /* has a branch or step on it; empty: any */
+	/* For the archive: the resources whose database has .resource as its name, each ended by
+	 * a NUL (core_resources_named). */
+	struct bytes resource_ids;
 	/* .resource must be the whole name or the masked one. Otherwise it also selects
 	 * the names that differ from it only in their masked part. */
 	bool exact_resource;

@@ -25,6 +25,7 @@ SCENARIOS = (
     "an answer lost on the network",
     "a request that comes after the end",
     "a repeat with another wallet and item",
+    "one token for two buyers",
     "a gateway repeats a call to user",
     "a gateway answers 200 for user",
     "goods killed before its commit",

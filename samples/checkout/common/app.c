@@ -134,6 +134,13 @@ void app_stop(struct app *app)
 	database_close(app->plain);
 }
 
+int64_t app_order_number(const char *xid)
+{
+	const char *colon = strrchr(xid, ':');
+
+	return colon ? strtoll(colon + 1, NULL, 10) : 0;
+}
+
 int app_http_status(int code)
 {
 	switch (code) {

@@ -87,6 +87,10 @@ void app_count_left(struct app *app, struct exchange *x, const char *name,
 /* What every mode may leave behind in any service. */
 void app_count_all_left(struct app *app, struct exchange *x);
 
+/* An order's number is that of the xid which placed it, so a search for either
+ * finds the transaction. */
+int64_t app_order_number(const char *xid);
+
 /* The HTTP status that fits a code of Treaty: 409 for a row that another
  * transaction holds, 503 for what may work later, 500 otherwise. */
 int app_http_status(int code);

@@ -75,7 +75,7 @@ bool hold_arm(const char *point)
 	return place != NULL;
 }
 
-void hold_at(const char *point, const char *xid)
+bool hold_at(const char *point, const char *xid)
 {
 	char *place;
 
@@ -84,8 +84,7 @@ void hold_at(const char *point, const char *xid)
 	if (place)
 		*place = 0;
 	pthread_mutex_unlock(&lock);
-	if (place)
-		(void)hold_wait(point, xid, BREAK_HOLD_MS);
+	return place && hold_wait(point, xid, BREAK_HOLD_MS);
 }
 
 bool hold_release(const char *token, bool refuse)

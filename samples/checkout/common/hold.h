@@ -17,10 +17,11 @@ bool hold_wait(const char *token, const char *xid, int64_t hold_ms);
 /*
  * Breakpoints: hold_arm() makes the next one who passes hold_at() with this name
  * wait, once, as a hold whose token is that name. Until then hold_at() costs
- * nothing. False: too many are armed.
+ * nothing. hold_arm() is false if too many are armed; hold_at() returns as
+ * hold_wait() does.
  */
 bool hold_arm(const char *point);
-void hold_at(const char *point, const char *xid);
+bool hold_at(const char *point, const char *xid);
 
 /* False if nothing with this token holds. */
 bool hold_release(const char *token, bool refuse);

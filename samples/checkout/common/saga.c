@@ -65,10 +65,15 @@ static enum treaty_saga_answer on_call(void *ctx, struct treaty_saga_call *call)
 	enum treaty_saga_answer said;
 	enum barrier_end end;
 
-	hold_at(undoes ? "undo" : "action", barrier.gid);
 	snprintf(task, sizeof task, "%" PRIu64, treaty_saga_task(call));
-	end = barrier_run(part->app, &barrier,
-			  undoes ? part->undo : part->action, what, why);
+	if (hold_at(undoes ? "undo" : "action", barrier.gid)) {
+		end = BARRIER_REFUSED;
+		snprintf(why, sizeof why, "refused at the last moment");
+	} else {
+		end = barrier_run(part->app, &barrier,
+				  undoes ? part->undo : part->action, what,
+				  why);
+	}
 	said = answer(part, call, what, end, why);
 	if (undoes)
 		hold_at("undo done", barrier.gid);

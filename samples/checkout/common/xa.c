@@ -2,7 +2,7 @@
 #include "samples/checkout/common/hold.h"
 #include "samples/checkout/common/sql.h"
 
-#define NO_XA "SQLite has no XA; start the demo with --db servers --mode xa"
+#define NO_XA "SQLite has no XA; start the demo with: make demo KEEP=1 MODE=xa"
 
 bool xa_start(struct app *app)
 {

@@ -162,6 +162,44 @@ def repeat_beside_local_rollback(stack: Stack) -> str:
     return buyer.judge(*answers, buyer.buy())
 
 
+# ---- another buyer sends the same token ----
+
+EVERY_MODE = "at tcc xa saga machine msg delay mixed events"
+
+
+@scenario("one token for two buyers", "bought once", EVERY_MODE)
+def token_of_another_buyer(stack: Stack) -> str:
+    """Both send it at once. Then the loser sends it again, and the winner sends it with other carts."""
+    buyers = [Buyer(stack, "shared"), Buyer(stack, "shared-too")]
+    buyers[1].token = buyers[0].token
+    with ThreadPoolExecutor() as pool:
+        answers = list(pool.map(Buyer.checkout, buyers))
+    check(sorted(status for status, _ in answers) == [200, 422], f"the two buyers got {answers}")
+    winner, loser = buyers if answers[0][0] == 200 else reversed(buyers)
+    bought = winner.buy()
+    for answer in (loser.checkout(), winner.checkout(item="pen"), winner.checkout(quantity=2)):
+        check(answer[0] == 422 and set(answer[1]) == {"error"}, f"another checkout with a used token got {answer}")
+    end = winner.judge(*answers, bought)
+    check(wallet_of(stack, loser.user) == loser.balance, "the refused buyer has paid")
+    order = next(body for status, body in answers if status == 200)
+    for word in (order["order"], stack.own(winner.token)):
+        until(f"a search for {word} to find {order['xid']}", partial(is_found, stack, word, order["xid"]), 10)
+    return end
+
+
+def is_found(stack: Stack, word: str, xid: str) -> bool:
+    """By the request that the console's search box sends."""
+    return any(found["xid"] == xid for found in stack.coordinator(f"/api/v1/search?q={word}")[1]["transactions"])
+
+
+@scenario("two tokens that differ only in case", "two orders", "msg")
+def tokens_in_two_cases(stack: Stack) -> str:
+    """The wallet keeps the tokens in this mode, and MariaDB ignores case by default."""
+    answers = [stack.checkout("case", user="u24"), stack.checkout("CASE", user="u25")]
+    check([status for status, _ in answers] == [200, 200], str(answers))
+    return "two orders" if answers[0][1]["order"] != answers[1][1]["order"] else "one order"
+
+
 # ---- a gateway misbehaves ----
 
 

@@ -1,6 +1,7 @@
 /*
  * goods in AT mode, in SQLite, written with SQLite's own calls: it differs from
- * a program without Treaty by the prefix treaty_ only.
+ * a program without Treaty by the prefix treaty_ only. pick_on_server() is the
+ * same for a shelf that has moved to a database server, as XA needs.
  */
 
 #include "samples/checkout/common/at.h"
@@ -55,10 +56,44 @@ static int pick(struct connection *c, struct exchange *x)
 	return TREATY_OK;
 }
 
+static int pick_on_server(struct connection *c, struct exchange *x)
+{
+	const char *take = "UPDATE stock SET quantity = quantity - ? "
+			   "WHERE quantity >= ? AND item = ?";
+	const char *claim =
+		"UPDATE stock SET quantity = quantity WHERE item = ?";
+	struct treaty_result *r = NULL;
+	struct treaty_value p[3];
+	const char *item;
+	int64_t quantity;
+	int rc;
+
+	if (!want_text(x, "item", &item) ||
+	    !want_number(x, "quantity", &quantity))
+		return TREATY_OK;
+	p[0] = p[1] = treaty_int(quantity);
+	p[2] = treaty_text(item);
+	rc = database_exec(c, take, p, 3, &r);
+	if (rc == TREATY_OK && treaty_result_affected(r) == 0) {
+		treaty_result_free(r);
+		r = NULL;
+		rc = database_exec(c, claim, &p[2], 1, NULL);
+		if (rc == TREATY_OK)
+			rc = database_exec(c, take, p, 3, &r);
+	}
+	if (rc == TREATY_OK && treaty_result_affected(r) == 0)
+		answer_error(x, 409, "out of stock");
+	treaty_result_free(r);
+	return rc;
+}
+
 static void serve(struct app *app, struct exchange *x)
 {
 	if (goods_answer_price(app, x))
-		at_participate(app, x, pick);
+		at_participate(app, x,
+			       database_kind_of(app->dsn) == SQLITE
+				       ? pick
+				       : pick_on_server);
 }
 
 const struct mode goods_at = { .name = "at",

@@ -7,6 +7,7 @@
  *                   [, "mode"] [, "timeout_ms"] [, "hold_ms"]}
  *     200 {"order": "…"}   bought; the same token again gives the same order
  *     409 {"error": "…"}   refused, nothing was done (or it is being undone)
+ *     422 {"error": "…"}   the token belongs to another buyer or cart
  *     408                  timed out, likewise
  *     503 {"error", "xid"} not known yet; ask again with the same token
  */
@@ -23,6 +24,9 @@ static const char *const schema[] = {
 	"state VARCHAR(16) NOT NULL)",
 	"CREATE TABLE IF NOT EXISTS attempt (token VARCHAR(64) NOT NULL "
 	"PRIMARY KEY, xid VARCHAR(128) NOT NULL)",
+	"CREATE TABLE IF NOT EXISTS cart (token VARCHAR(64) NOT NULL "
+	"PRIMARY KEY, user_id VARCHAR(64) NOT NULL, item VARCHAR(64) NOT NULL, "
+	"quantity BIGINT NOT NULL)",
 	NULL,
 };
 
@@ -32,7 +36,7 @@ static void handle_checkout(void *ctx, struct exchange *x)
 	struct checkout co;
 	const cJSON *xid;
 
-	if (!checkout_read(x, &co) ||
+	if (!checkout_read(x, &co) || !order_reserve_token(app, x, &co) ||
 	    order_answer_repeated(app, x, co.token, ""))
 		return;
 	app_serve(app, x);

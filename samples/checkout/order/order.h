@@ -7,23 +7,26 @@
 
 #include "samples/checkout/common/app.h"
 
-#define ORDER_ATTEMPTS 3 /* of a transaction that meets lock conflicts */
+#define ORDER_ATTEMPTS 3  /* of a transaction that meets lock conflicts */
+#define ORDER_TEXT_MAX 64 /* of a token, a user and an item, as in the tables */
 
 struct checkout {
 	const char *token, *user, *item;
 	int64_t quantity;
 	int64_t amount; /* known when goods has answered */
-	int64_t id;     /* checkout_number() gives it */
+	int64_t id;     /* see app_order_number() */
 };
 
 /* Borrows from the request; false after answering what is wrong with it. */
 bool checkout_read(struct exchange *x, struct checkout *co);
 
-/* The order's number; false after answering an error. */
-bool checkout_number(struct app *app, struct exchange *x, struct checkout *co);
-
 /* All of it as JSON, for whoever deletes it. */
 cJSON *checkout_describe(const struct checkout *co, const char *xid);
+
+/* Reserve the token for this buyer and cart, for good. False after answering:
+ * 422 if it belongs to another checkout. */
+bool order_reserve_token(struct app *app, struct exchange *x,
+			 const struct checkout *co);
 
 /* True if the token has an order from another transaction than `own_xid`; then
  * the answer is given. */

@@ -9,8 +9,6 @@ bool order_write_at(struct app *app, struct exchange *x, const char *xid,
 {
 	struct treaty_value p[8];
 
-	if (!checkout_number(app, x, co))
-		return false;
 	p[0] = treaty_int(co->id);
 	p[1] = treaty_text(co->token);
 	p[2] = treaty_text(xid);

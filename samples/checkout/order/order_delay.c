@@ -150,6 +150,7 @@ static int move(struct step *s)
 	const struct treaty_begin_options options = {
 		.size = sizeof options,
 		.name = s->name,
+		.business_key = s->token,
 		.timeout_ms = TIMEOUT_MS,
 	};
 	int rc = treaty_retry(s->app->treaty, &options, ORDER_ATTEMPTS,

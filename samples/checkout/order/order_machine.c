@@ -18,7 +18,7 @@
 #define PICK "{\"item\": \"$.[item]\", \"quantity\": \"$.[quantity]\"}"
 #define PAY  "{\"user\": \"$.[user]\", \"amount\": \"$.[amount]\"}"
 #define WRITE                                                                  \
-	"{\"id\": \"$.[id]\", \"token\": \"$.[token]\", "                      \
+	"{\"token\": \"$.[token]\", "                                          \
 	"\"user\": \"$.[user]\", \"item\": \"$.[item]\", "                     \
 	"\"quantity\": \"$.[quantity]\", \"amount\": \"$.[amount]\"}"
 

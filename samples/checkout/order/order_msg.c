@@ -45,7 +45,6 @@ static cJSON *payment(const struct exchange *x, const struct checkout *co)
 {
 	cJSON *body = cJSON_CreateObject();
 
-	put_id(body, "id", co->id);
 	cJSON_AddStringToObject(body, "token", co->token);
 	cJSON_AddStringToObject(body, "user", co->user);
 	cJSON_AddStringToObject(body, "item", co->item);
@@ -79,7 +78,7 @@ static void pay(struct app *app, struct exchange *x)
 	cJSON *body, *price, *paid = NULL;
 	struct checkout co;
 
-	if (!checkout_read(x, &co) || !checkout_number(app, x, &co))
+	if (!checkout_read(x, &co))
 		return;
 	body = payment(x, &co);
 	price = post(app, x, app->goods_url, "/price", body, "amount");

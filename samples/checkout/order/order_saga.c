@@ -24,7 +24,7 @@
 static bool insert_paid(struct connection *c, const cJSON *what)
 {
 	const struct treaty_value p[] = {
-		treaty_int(barrier_number(what, "id")),
+		treaty_int(app_order_number(barrier_text(what, "xid"))),
 		treaty_text(barrier_text(what, "token")),
 		treaty_text(barrier_text(what, "xid")),
 		treaty_text(barrier_text(what, "user")),
@@ -42,7 +42,8 @@ static bool insert_paid(struct connection *c, const cJSON *what)
 
 static bool set_cancelled(struct connection *c, const cJSON *what)
 {
-	const struct treaty_value p = treaty_int(barrier_number(what, "id"));
+	const struct treaty_value p =
+		treaty_int(app_order_number(barrier_text(what, "xid")));
 
 	return sql_run(c, "UPDATE orders SET state = 'cancelled' WHERE id = ?",
 		       &p, 1, NULL);
@@ -61,7 +62,6 @@ static char *input_of(const struct checkout *co)
 	cJSON *input = cJSON_CreateObject();
 	char *text;
 
-	put_id(input, "id", co->id);
 	cJSON_AddStringToObject(input, "token", co->token);
 	cJSON_AddStringToObject(input, "user", co->user);
 	cJSON_AddStringToObject(input, "item", co->item);
@@ -146,7 +146,7 @@ static struct treaty_saga_graph *graph_of(const struct app *app,
 			 "\"amount\": \"$.goods.amount\"}",
 			 priced, 1);
 	add_step(&w, "order", "checkout-order",
-		 "{\"id\": \"$.id\", \"token\": \"$.token\", "
+		 "{\"token\": \"$.token\", "
 		 "\"user\": \"$.user\", \"item\": \"$.item\", "
 		 "\"quantity\": \"$.quantity\", "
 		 "\"amount\": \"$.goods.amount\"}",
@@ -228,7 +228,8 @@ static void answer_end(struct app *app, struct exchange *x, int rc,
 	if (rc == TREATY_OK)
 		cJSON_AddStringToObject(x->answer, "xid", run->xid);
 	if (rc != TREATY_OK)
-		answer_error(x, 503, treaty_last_error());
+		answer_error(x, rc == TREATY_E_CONFLICT ? 422 : 503,
+			     treaty_last_error());
 	else if (run->status == TREATY_STATUS_ROLLBACKED)
 		answer_refused(x, run);
 	else if (!treaty_saga_ended(run->status))
@@ -245,7 +246,7 @@ static void checkout_by(struct app *app, struct exchange *x, start_fn *start)
 	char *input;
 	int rc;
 
-	if (!checkout_read(x, &co) || !checkout_number(app, x, &co))
+	if (!checkout_read(x, &co))
 		return;
 	input = input_of(&co);
 	want.options.business_key = co.token;
@@ -256,12 +257,6 @@ static void checkout_by(struct app *app, struct exchange *x, start_fn *start)
 	want.call_ms = (uint32_t)number_or(x, "call_ms", CALL_MS);
 	want.approval_ms = (uint32_t)number_or(x, "approval_ms", 0);
 	rc = start_and_wait(app, &want, start, &run);
-	if (rc == TREATY_E_CONFLICT) {
-		/* This token already has a saga, with an earlier order id. A
-		 * start without input looks that one up. */
-		want.options.input = NULL;
-		rc = start_and_wait(app, &want, start, &run);
-	}
 	answer_end(app, x, rc, &run, co.token);
 	treaty_saga_free(run.json);
 	free(input);

@@ -10,22 +10,17 @@
 bool checkout_read(struct exchange *x, struct checkout *co)
 {
 	*co = (struct checkout){ 0 };
-	return want_text(x, "token", &co->token) &&
-	       want_text(x, "user", &co->user) &&
-	       want_text(x, "item", &co->item) &&
-	       want_number(x, "quantity", &co->quantity);
-}
-
-bool checkout_number(struct app *app, struct exchange *x, struct checkout *co)
-{
-	uint64_t id;
-
-	if (treaty_id_next(app->treaty, &id) != TREATY_OK) {
-		answer_error(x, 503, treaty_last_error());
+	if (!want_text(x, "token", &co->token) ||
+	    !want_text(x, "user", &co->user) ||
+	    !want_text(x, "item", &co->item) ||
+	    !want_number(x, "quantity", &co->quantity))
 		return false;
-	}
-	co->id = (int64_t)id;
-	return true;
+	if (strlen(co->token) <= ORDER_TEXT_MAX &&
+	    strlen(co->user) <= ORDER_TEXT_MAX &&
+	    strlen(co->item) <= ORDER_TEXT_MAX)
+		return true;
+	answer_error(x, 400, "a token, user or item has at most 64 bytes");
+	return false;
 }
 
 cJSON *checkout_describe(const struct checkout *co, const char *xid)
@@ -123,6 +118,7 @@ static int run_attempt(struct treaty_tx *tx, void *ctx)
 	struct attempt *a = ctx;
 	const char *xid = treaty_xid(tx);
 
+	a->co.id = app_order_number(xid);
 	answer_forget(a->x);
 	cJSON_AddStringToObject(a->x->answer, "xid", xid);
 	if (order_claim_token(a->app, a->x, a->co.token, xid) &&
@@ -150,7 +146,7 @@ void checkout_in_transaction(struct app *app, struct exchange *x,
 			     bool (*work)(struct app *app, struct exchange *x,
 					  const char *xid, struct checkout *co))
 {
-	const struct treaty_begin_options options = {
+	struct treaty_begin_options options = {
 		.size = sizeof options,
 		.name = "checkout",
 		.timeout_ms = (uint32_t)number_or(x, "timeout_ms", TIMEOUT_MS),
@@ -160,6 +156,7 @@ void checkout_in_transaction(struct app *app, struct exchange *x,
 
 	if (!checkout_read(x, &a.co))
 		return;
+	options.business_key = a.co.token;
 	rc = treaty_retry(app->treaty, &options, ORDER_ATTEMPTS, run_attempt,
 			  &a);
 	if (rc == TREATY_OK) {

@@ -117,7 +117,7 @@ static bool work(struct app *app, struct exchange *x, const char *xid,
 			     ask_goods) &&
 	       order_ask_tcc(app, x, co, xid, "user", "checkout-pay",
 			     ask_user) &&
-	       checkout_number(app, x, co) && try_order(app, x, co, xid);
+	       try_order(app, x, co, xid);
 }
 
 static void serve(struct app *app, struct exchange *x)

@@ -1,9 +1,12 @@
 /*
- * Repeated tokens. A row can be visible before its transaction is decided, and
+ * Repeated tokens. A token belongs to the first buyer and cart that come with it.
+ *
+ * A row can be visible before its transaction is decided, and
  * a plain SELECT does not wait for that. So each row here carries the xid that
  * wrote it, and counts only once the coordinator has given that xid's outcome.
  */
 
+#include "samples/checkout/common/sql.h"
 #include "samples/checkout/order/order.h"
 
 #include <string.h>
@@ -38,6 +41,50 @@ static enum outcome outcome_of(struct app *app, const char *xid)
 	default:
 		return UNDECIDED;
 	}
+}
+
+/* ---- the token's buyer and cart ---- */
+
+/* Of two carts that arrive together, the primary key admits one. No global
+ * transaction writes this table, so a row that can be seen is final. */
+static bool read_first_cart(struct connection *c, const struct checkout *co,
+			    struct sql_row *cart)
+{
+	const struct treaty_value p[] = { treaty_text(co->token),
+					  treaty_text(co->user),
+					  treaty_text(co->item),
+					  treaty_int(co->quantity) };
+	const char *insert =
+		c->kind == MARIADB
+			? "INSERT IGNORE INTO cart VALUES (?, ?, ?, ?)"
+			: "INSERT INTO cart VALUES (?, ?, ?, ?) ON CONFLICT DO NOTHING";
+
+	return sql_run(c, insert, p, 4, NULL) &&
+	       sql_run(c,
+		       "SELECT quantity, user_id, item FROM cart WHERE token = ?",
+		       p, 1, cart);
+}
+
+bool order_reserve_token(struct app *app, struct exchange *x,
+			 const struct checkout *co)
+{
+	struct connection *c = database_take(app->plain);
+	struct sql_row cart;
+
+	if (!c) {
+		answer_error(x, 503, "the database cannot be reached");
+		return false;
+	}
+	if (!read_first_cart(c, co, &cart))
+		answer_error(x, 503, c->error);
+	else if (sql_number(&cart) != co->quantity ||
+		 strcmp(cart.text[1], co->user) != 0 ||
+		 strcmp(cart.text[2], co->item) != 0)
+		answer_error(x, 422,
+			     "this token belongs to another buyer or cart; "
+			     "send a new token");
+	database_give(app->plain, c);
+	return x->status == 200;
 }
 
 /* ---- the token has an order ---- */

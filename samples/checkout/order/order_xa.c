@@ -43,7 +43,7 @@ static bool work(struct app *app, struct exchange *x, const char *xid,
 	const struct ask ask = { .mode = "xa" };
 
 	return ask_goods(app, x, co, &ask) && ask_user(app, x, co, &ask) &&
-	       checkout_number(app, x, co) && write_order(app, x, xid, co);
+	       write_order(app, x, xid, co);
 }
 
 static void serve(struct app *app, struct exchange *x)

@@ -9,6 +9,7 @@
 #include "samples/checkout/common/sql.h"
 #include "samples/checkout/user/user.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -172,20 +173,29 @@ static void pay_and_tell(struct app *app, struct exchange *x)
 	struct treaty_msg *m = NULL;
 	struct payment what;
 	int64_t timeout_ms;
-	const char *order;
+	char order[24];
 	int rc;
 
 	if (!want_text(x, "token", &what.token) ||
-	    !want_text(x, "user", &what.user) || !want_text(x, "id", &order) ||
+	    !want_text(x, "user", &what.user) ||
 	    !want_number(x, "amount", &what.amount) ||
 	    !want_number(x, "timeout_ms", &timeout_ms))
 		return;
 	/* Then the coordinator asks what became of it. */
 	options.timeout_ms = (uint32_t)timeout_ms;
-	what.payload = cJSON_PrintUnformatted(x->body);
+	options.business_key = what.token;
+	what.payload = NULL;
 	rc = treaty_msg_prepare(app->treaty, &options, &m);
-	if (rc == TREATY_OK)
+	if (rc == TREATY_OK) {
+		cJSON *paid = cJSON_Duplicate(x->body, true);
+
+		snprintf(order, sizeof order, "%" PRId64,
+			 app_order_number(treaty_msg_xid(m)));
+		cJSON_AddStringToObject(paid, "id", order);
+		what.payload = cJSON_PrintUnformatted(paid);
+		cJSON_Delete(paid);
 		rc = add_deliveries(m, what.payload);
+	}
 	if (rc == TREATY_OK)
 		with_message(app, x, m, &what, order);
 	else
@@ -202,15 +212,20 @@ void user_handle_pay(void *app, struct exchange *x)
 
 /* ---- start ---- */
 
+#define PAYMENT_TABLE(token_type)                                              \
+	"CREATE TABLE IF NOT EXISTS payment (token " token_type                \
+	" NOT NULL PRIMARY KEY, "                                              \
+	"order_id VARCHAR(24) NOT NULL, xid VARCHAR(128) NOT NULL)"
+
 static bool make_table(struct app *app)
 {
 	struct connection *c = database_take(app->plain);
-	bool ok = c && sql_run(c,
-			       "CREATE TABLE IF NOT EXISTS payment ("
-			       "token VARCHAR(64) NOT NULL PRIMARY KEY, "
-			       "order_id VARCHAR(24) NOT NULL, "
-			       "xid VARCHAR(128) NOT NULL)",
-			       NULL, 0, NULL);
+	/* MariaDB's VARCHAR would take one buyer's "ab" for another's "AB". */
+	bool ok =
+		c && sql_run(c,
+			     c->kind == MARIADB ? PAYMENT_TABLE("VARBINARY(64)")
+						: PAYMENT_TABLE("VARCHAR(64)"),
+			     NULL, 0, NULL);
 
 	if (c && !ok)
 		fprintf(stderr, "user: %s\n", c->error);

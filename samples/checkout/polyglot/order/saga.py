@@ -1,6 +1,5 @@
 """The checkout as a saga in code. It holds no locks, so it can wait an hour for the buyer's confirmation."""
 
-import json
 from typing import Any
 
 import requests
@@ -11,8 +10,8 @@ from django.views.decorators.http import require_POST
 import treaty
 
 from . import demo
-from .models import Order
-from .views import Cart, failure, services
+from .models import Order, order_number
+from .views import failure, read_cart, services
 
 
 @treaty.saga(strict=True)
@@ -25,6 +24,7 @@ def checkout(saga: treaty.SagaRun, cart: dict[str, Any]) -> str:
         order, is_new = Order.objects.get_or_create(
             token=cart["token"],
             defaults={
+                "id": order_number(step.xid),
                 "xid": step.xid,
                 "user_id": cart["user"],
                 "item": cart["item"],
@@ -63,13 +63,10 @@ def remote_step(saga: treaty.SagaRun, name: str, service: str, **body: Any) -> A
 
 @require_POST
 def start(request: HttpRequest) -> JsonResponse:
-    try:
-        form = Cart(dict(json.loads(request.body)))
-    except (TypeError, ValueError):
-        return failure(400, "the body must be a JSON object")
-    if not form.is_valid():
-        return failure(400, form.errors.as_text())
-    cart = {name: form.cleaned_data[name] for name in ("token", "user", "item", "quantity")}
+    fields = read_cart(request)
+    if isinstance(fields, JsonResponse):
+        return fields
+    cart = {name: fields[name] for name in ("token", "user", "item", "quantity")}
     try:
         run = treaty.start_saga(checkout.at(settings.ORDER_URL + "/saga/steps"), cart, business_key=cart["token"])
     except treaty.Error as error:

@@ -15,7 +15,7 @@ import treaty
 import treaty.requests
 
 from . import demo
-from .models import Order
+from .models import Order, Token, order_number
 
 # The session passes the xid on. If a response is lost, so is its receipt: a repeated call
 # then cannot commit twice, because the checkout rolls back, and the buyer can send it again.
@@ -40,8 +40,8 @@ class Declined(Exception):
     """A service refused its part, or did not respond."""
 
 
-@require_POST
-def checkout(request: HttpRequest) -> JsonResponse:
+def read_cart(request: HttpRequest) -> dict[str, Any] | JsonResponse:
+    """The request's cart, for which its token is then reserved; or the refusal."""
     try:
         form = Cart(dict(json.loads(request.body)))
     except (TypeError, ValueError):
@@ -49,6 +49,22 @@ def checkout(request: HttpRequest) -> JsonResponse:
     if not form.is_valid():
         return failure(400, form.errors.as_text())
     cart = form.cleaned_data
+    content = {name: cart[name] for name in ("user", "item", "quantity")}
+    try:
+        with treaty.outside():  # of two carts that arrive together, the primary key admits one
+            first, _ = Token.objects.get_or_create(token=cart["token"], defaults=content)
+    except DatabaseError as error:
+        return failure(503, error)
+    if any(getattr(first, name) != value for name, value in content.items()):
+        return failure(422, "this token belongs to another buyer or cart; send a new token")
+    return cart
+
+
+@require_POST
+def checkout(request: HttpRequest) -> JsonResponse:
+    cart = read_cart(request)
+    if isinstance(cart, JsonResponse):
+        return cart
     if response := earlier_checkout(cart["token"]):
         return response
 
@@ -57,11 +73,13 @@ def checkout(request: HttpRequest) -> JsonResponse:
     except Declined as error:
         return earlier_checkout(cart["token"]) or failure(409, error)
 
+    timeout = (cart["timeout_ms"] or 60_000) / 1000
     try:
-        with treaty.transaction("checkout", timeout=(cart["timeout_ms"] or 60_000) / 1000) as tx:
+        with treaty.transaction("checkout", timeout=timeout, business_key=cart["token"]) as tx:
             # The token first: a repeat finds this row or fails on it, and takes neither goods nor money.
             with transaction.atomic():
                 order = Order.objects.create(
+                    id=order_number(tx.xid),
                     token=cart["token"],
                     xid=tx.xid,
                     user_id=cart["user"],

@@ -1,6 +1,6 @@
 # make             build into build/dev
 # make quickstart  a first rollback from Python, on two temporary databases
-# make demo        the wallet checkout, in every mode
+# make demo        a checkout in every mode: its balances step by step, then its failures
 # make check       tidy, the packages' own tests and the linters; it stops at the first suite that fails
 # make test        the unit tests, and each mode on real servers: about five minutes
 # make test-slow   the other tests: about an hour; CI runs one share of them
@@ -23,7 +23,7 @@
 PREFIX ?= /usr/local
 SYSCONFDIR ?= $(if $(filter /usr,$(PREFIX)),/etc,etc)
 polyglot = $(filter polyglot,$(SERVICES))
-DB ?= $(if $(filter group,$(STORE))$(polyglot),servers,embedded)
+DB ?= $(if $(filter group,$(STORE))$(filter xa brokers,$(MODE))$(polyglot),servers,embedded)
 SECONDS ?= 30
 COUNT ?= 20000
 SEED ?= 1
@@ -60,7 +60,7 @@ demo: demo-deps
 	@samples/checkout/demo --build build/dev --db $(DB) \
 		$(if $(STORE),--store $(STORE)) $(if $(MODE),--mode $(MODE)) \
 		$(if $(SERVICES),--services $(SERVICES)) $(if $(WALLET),--wallet $(WALLET)) \
-		$(if $(KEEP),--keep)
+		$(if $(KEEP),--keep) $(if $(TABLE),--table)
 
 demo-deps:
 ifneq ($(polyglot),)
@@ -68,7 +68,7 @@ ifneq ($(polyglot),)
 else
 	@scripts/setup $(build) $(if $(filter servers,$(DB)),databases)
 	@scripts/setup events || echo "make: the demo goes on without events"
-ifeq ($(DB)$(STORE)$(filter flash-sale,$(MODE)),servers)
+ifeq ($(DB)$(STORE)$(filter-out brokers,$(MODE)),servers)
 	@(scripts/setup kafka && tests/live/kafka/kafka fetch build/kafka) || \
 		echo "make: the demo goes on without Kafka"
 endif

@@ -109,7 +109,7 @@ endfunction()
 
 # Live tests and demos that belong to the suite `long`.
 set(TREATY_SLOW
-    demo/group demo/keep live/quickstart_docs live/python_guide_docs
+    demo/group demo/keep demo/keep_servers live/quickstart_docs live/python_guide_docs
     live/at_fault_test live/at_home_test live/at_keys_my_test live/at_lost_test
     live/cli_bench live/cli_terminal live/consume_kafka_test live/db_values_test
     live/fault_coordinator_test live/fault_database_test live/fault_kill_test

@@ -7,7 +7,9 @@ set(demo ${treaty_SOURCE_DIR}/samples/checkout/demo --build ${treaty_BINARY_DIR}
 set(report ${treaty_BINARY_DIR}/tests/demo)
 
 add_test(NAME demo/embedded
-         COMMAND ${demo} --report ${report}/embedded.json)
+         COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/embedded.py
+                 ${treaty_SOURCE_DIR}/samples/checkout/demo ${treaty_BINARY_DIR}
+                 ${report}/embedded.json)
 add_test(NAME demo/servers
          COMMAND ${demo} --db servers --report ${report}/servers.json)
 add_test(NAME demo/group
@@ -20,6 +22,10 @@ add_test(NAME demo/keep
          COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/keep.py
                  ${treaty_SOURCE_DIR}/samples/checkout/demo ${treaty_BINARY_DIR}
                  ${report}/keep.json)
+add_test(NAME demo/keep_servers
+         COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/keep.py
+                 ${treaty_SOURCE_DIR}/samples/checkout/demo ${treaty_BINARY_DIR}
+                 ${report}/keep_servers.json --db servers)
 add_test(NAME demo/interrupted
          COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/interrupted.py
                  ${treaty_SOURCE_DIR}/samples/checkout/demo ${treaty_BINARY_DIR})
@@ -37,7 +43,7 @@ add_test(NAME demo/polyglot
                  ${treaty_SOURCE_DIR}/samples/checkout/demo ${treaty_BINARY_DIR}
                  ${report}/polyglot.json)
 set_tests_properties(demo/embedded demo/servers demo/group
-                     demo/valgrind demo/keep demo/interrupted demo/polyglot
+                     demo/valgrind demo/keep demo/keep_servers demo/interrupted demo/polyglot
                      demo/flash_sale demo/flash_sale_servers demo/reconcile
                      PROPERTIES LABELS demo TIMEOUT 1500)
 set_tests_properties(demo/valgrind demo/servers demo/polyglot demo/flash_sale_servers

@@ -51,7 +51,7 @@ def main():
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
             env={**os.environ, "TMPDIR": folder, "PYTHONUNBUFFERED": "1"})
         for line in process.stdout:
-            if line.startswith("ok"):
+            if line.startswith("TCC"):
                 break
         if not list(running(folder)):
             sys.exit("nothing runs in " + folder)

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """The demo that stays up: what it says is there, is there; and it ends well.
 
-  keep.py DEMO BUILD REPORT
+  keep.py DEMO BUILD REPORT [OPTION…]
 """
 import json
 import os
@@ -9,6 +9,9 @@ import re
 import signal
 import subprocess
 import sys
+import threading
+import time
+import urllib.error
 import urllib.request
 
 
@@ -73,20 +76,90 @@ def look(text):
             sys.exit("no console there")
 
 
+def buy(text, token, user, **more):
+    """The status and the answer; 0 if none came."""
+    order = re.search(r"^  order +(\S+)", text, re.M)[1]
+    cart = {"token": token, "user": user, "item": "pen", "quantity": 2, **more}
+    try:
+        with urllib.request.urlopen(order + "/checkout",
+                                    json.dumps(cart).encode(), 60) as answer:
+            return 200, json.load(answer)
+    except urllib.error.HTTPError as error:
+        return error.code, json.load(error)
+    except OSError:
+        return 0, {}
+
+
+def books(text, word):
+    """The rows that the printed command shows, with single blanks."""
+    command = re.search(r"^  (\S+/books .*)$", text, re.M)[1]
+    shown = subprocess.check_output(f"{command} {word}", shell=True, text=True)
+    return [" ".join(line.split()) for line in shown.splitlines()]
+
+
+def wait_for_row(text, word, pattern):
+    end = time.monotonic() + 60
+    while True:
+        for row in books(text, word):
+            if found := re.fullmatch(pattern, row):
+                return found
+        if time.monotonic() > end:
+            sys.exit(f"the books lack {pattern}: {books(text, word)}")
+        time.sleep(0.1)
+
+
+def buy_in_each_mode(text, on_servers):
+    for n, mode in enumerate(("at", "tcc", "saga", "xa")):
+        user = f"u2{n}"
+        status, answer = buy(text, f"mine-{mode}", user, mode=mode)
+        if mode == "xa" and not on_servers:
+            if status == 200 or "MODE=xa" not in answer["error"]:
+                sys.exit(f"XA on SQLite: {status} {answer}")
+            continue
+        if status != 200:
+            sys.exit(f"{mode}: {status} {answer}")
+        wait_for_row(text, answer["order"],
+                     f"{answer['order']} mine-{mode} {user} pen 2 6 paid")
+        wait_for_row(text, f"mine-{mode}", f"{user} 9994 0 6")
+    wait_for_row(text, "", "u7 77 0 0 -9923")  # the dirty row
+
+
+def kill_during_a_purchase(demo, text):
+    """Returns the pid of the restarted order service."""
+    threading.Thread(target=buy, args=(text, "killed", "u30"), daemon=True,
+                     kwargs={"hold_ms": 60000}).start()
+    order = wait_for_row(text, "killed", r"(\d+) killed u30 pen 2 6 paid")[1]
+    os.kill(int(re.search(r"^  order .* pid (\d+)", text, re.M)[1]),
+            signal.SIGKILL)
+    line = demo.stdout.readline()
+    restarted = re.fullmatch(r"order had ended, .* pid (\d+)\n", line)
+    if not restarted:
+        sys.exit("order was not restarted: " + line)
+    # As its timeout would, a minute later.
+    copied(f"{text}\n  treaty tx rollback {order} -r killed --yes")
+    wait_for_row(text, "u30", "u30 10000 0 0")  # neither debit nor order
+    return int(restarted[1])
+
+
 def main():
-    demo, build, report = sys.argv[1:]
+    demo, build, report, *options = sys.argv[1:]
     process = subprocess.Popen(
         [demo, "--build", build, "--mode", "at", "--only", "success",
-         "--keep", "--report", report], stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE, text=True, start_new_session=True,
+         "--keep", "--report", report, *options], stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+        start_new_session=True,
         # as in a desktop's terminal, where it is another file's
         env={**os.environ, "PYTHONUNBUFFERED": "1", "JOURNAL_STREAM": "1:2"})
     try:
-        look(said(process))
+        text = said(process)
+        look(text)
+        buy_in_each_mode(text, "servers" in options)
+        # The demo is ended before it can restart order once more.
+        os.kill(kill_during_a_purchase(process, text), signal.SIGKILL)
     finally:
         process.send_signal(signal.SIGTERM)
         rest = process.stdout.read()
-    if process.wait(60) != 0:
+    if process.wait(60) != 0 or "Traceback" in rest:
         sys.exit(f"it ended with {process.returncode}:\n{rest}")
 
 

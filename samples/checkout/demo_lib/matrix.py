@@ -5,7 +5,7 @@ import threading
 MODES = {
     "at": ("embedded", "servers"),
     "tcc": ("embedded", "servers"),
-    "xa": ("servers",),  # SQLite cannot prepare a transaction
+    "xa": ("servers", "postgresql"),  # SQLite cannot prepare a transaction
     "saga": ("embedded", "servers"),
     "machine": ("embedded", "servers"),
     "msg": ("embedded", "servers"),

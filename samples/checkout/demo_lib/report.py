@@ -1,4 +1,5 @@
-"""Run scenarios, print a line for each, audit, write report.json."""
+"""Run scenarios, print a line for each mode or scenario, audit, write
+report.json."""
 import json
 import os
 import time
@@ -6,20 +7,46 @@ import traceback
 
 import brokers
 import events
+from matrix import MODES
+from output import story
 
 # What a mode needs besides the services of all.
 STARTS = {"events": events.start, "brokers": brokers.start}
 LINE = "{mark} {mode:<8} {name:<44} {outcome:<27} {ms:>6} ms  {note}"
+ABOUT = {
+    "at": "ordinary SQL with undo records",
+    "tcc": "try, confirm, cancel",
+    "xa": "the databases' own two-phase commit",
+    "saga": "steps and compensations",
+    "machine": "a saga as a state machine",
+    "msg": "a local commit, and a message to the rest",
+    "delay": "a delayed message cancels an unpaid order",
+    "mixed": "AT, TCC and HTTP in one transaction",
+    "events": "messages through a Redis stream",
+    "brokers": "messages through further brokers",
+}
+FAILURES = """
+Now the failures: kill -9 of each service and of the coordinator, lost and
+repeated requests, timeouts and crowds. The books are audited after each one."""
+NEXT = """
+Try next
+  make demo KEEP=1             stay up, with the console and faults to repair
+  make demo TABLE=1            list every scenario, with its outcome and time
+  make demo DB=servers         run on PostgreSQL, MariaDB and four brokers
+  make demo SERVICES=polyglot  run services in Django, Go and Node.js
+  samples/checkout/README.md   read the code: three short files for each mode"""
 
 
 def run_one(stack, mode, scenario):
+    """Its row of the report, and what to print about it."""
+    trace = ""
     begin = time.monotonic()
     expected = scenario.expected(mode)
     try:
         outcome = scenario.run(stack)
         note = stack.take_note()
     except Exception as e:  # a scenario that breaks is a result, not an end
-        traceback.print_exc()
+        trace = traceback.format_exc()
         outcome, note = f"broken: {type(e).__name__}", str(e)
         stack.revive()
     unfinished = stack.settle()
@@ -32,14 +59,14 @@ def run_one(stack, mode, scenario):
         "unfinished": unfinished,
         "ms": round((time.monotonic() - begin) * 1000),
     }
-    row_good = good(row)
     if not row["conserved"]:
         note += f" NOT CONSERVED: {stack.discrepancy(audit)}"
     if unfinished:
         note += f" {unfinished} unfinished: {audit.get('left', '')}"
-    print(LINE.format(mark="ok  " if row_good else "OFF ", note=note, **row),
-          flush=True)
-    return row
+    if good(row):
+        return row, LINE.format(mark="ok  ", note=note, **row)
+    return row, (LINE.format(mark="OFF ", note=note, **row)
+                 + f"\n     expected: {expected}\n{trace}").rstrip()
 
 
 def good(row):
@@ -73,18 +100,47 @@ def table(rows):
                   f"conserved {r['conserved']}, unfinished {r['unfinished']}")
 
 
-def play(stack, chosen):
-    """Run them; what came of it, as it is put into report.json."""
+def tell(stack, modes, screen):
+    """The two purchases of each mode that has a story; their rows."""
+    rows = []
+    for mode in story.STORIES:
+        if mode in modes:
+            stack.use(mode)
+            row, text = run_one(stack, mode, story.scenario_of(mode, screen))
+            if not good(row):
+                screen.add(story.section_of(mode), text)
+            screen.close(story.section_of(mode))
+            rows.append(row)
+    return rows
+
+
+def play(stack, chosen, screen, as_table):
+    """Run them; what came of it, as it is put into report.json. `as_table`: a
+    line for each scenario, and no stories."""
+    purchases = [] if as_table else tell(stack, dict(chosen), screen)
     rows = []
     for mode, scenarios in chosen:
         if mode in STARTS:
             STARTS[mode](stack)
         stack.use(mode)
-        print(f"checkout in {mode.upper()} mode, {stack.describe()}",
-              flush=True)
-        rows += [run_one(stack, mode, s) for s in scenarios]
+        if as_table:
+            screen.add(mode, f"checkout in {mode.upper()} mode, "
+                       + stack.describe())
+        right = 0
+        for scenario in scenarios:
+            row, text = run_one(stack, mode, scenario)
+            rows.append(row)
+            right += good(row)
+            if as_table or not good(row):
+                screen.add(mode, text)
+            screen.step()
+        if not as_table:
+            mark = "ok " if right == len(scenarios) else "OFF"
+            screen.add(mode, f"  {mark} {mode.upper():<8}{right:>3} of "
+                       f"{len(scenarios):>2} as expected  {ABOUT[mode]}")
+        screen.close(mode)
     now = stack.audit()
-    return {"scenarios": rows, "audit": {
+    return {"purchases": purchases, "scenarios": rows, "audit": {
         "money_before": stack.money_before, "money_after": now["money"],
         "stock_before": stack.stock_before, "stock_after": now["stock"],
         "orders": now["orders"], "left": now["left"]}}
@@ -94,6 +150,7 @@ def add(parts):
     """Several of them as one."""
     total = parts[0]
     for part in parts[1:]:
+        total["purchases"] += part["purchases"]
         total["scenarios"] += part["scenarios"]
         left = part["audit"].pop("left")
         for what, n in left.items():
@@ -101,6 +158,7 @@ def add(parts):
                 what, 0) + n
         for what, n in part["audit"].items():
             total["audit"][what] += n
+    total["scenarios"].sort(key=lambda r: list(MODES).index(r["mode"].lower()))
     return total
 
 
@@ -111,20 +169,29 @@ def write(result, path):
         f.write("\n")
 
 
-def conclude(result, path):
+def all_good(result):
+    return all(map(good, result["purchases"] + result["scenarios"]))
+
+
+def conclude(result, path, as_table):
     """Print the sum of it; True if all is well."""
     audit = result["audit"]
-    fine = all(map(good, result["scenarios"])) \
+    fine = all_good(result) \
         and audit["money_before"] == audit["money_after"] \
         and audit["stock_before"] == audit["stock_after"] \
         and not any(audit["left"].values())
-    table(result["scenarios"])
-    print(f"\naudit: money {audit['money_before']} before, "
-          f"{audit['money_after']} after (wallets + paid orders); "
-          f"stock {audit['stock_before']} before, {audit['stock_after']} after "
-          f"(shelf + sold); {audit['orders']} orders; left: "
-          + ", ".join(f"{n} {what}" for what, n in audit["left"].items()))
+    if as_table:
+        table(result["scenarios"])
+    left = ", ".join(f"{n} {what}" for what, n in audit["left"].items()
+                     if n or as_table)
+    print(f"\nThe audit, after {audit['orders']} paid orders\n"
+          f"  money      {audit['money_before']:>9,} before, "
+          f"{audit['money_after']:>9,} after (wallets and paid orders)\n"
+          f"  stock      {audit['stock_before']:>9,} before, "
+          f"{audit['stock_after']:>9,} after (on the shelf and sold)\n"
+          "  left over  "
+          + (left or "nothing: no undo record, frozen amount or pending order"))
     write(result, path)
-    print(f"{'all as expected' if fine else 'SOMETHING IS OFF'}; "
+    print(f"{'All as expected' if fine else 'SOMETHING IS OFF'}; "
           f"report in {os.path.relpath(path)}", flush=True)
     return fine

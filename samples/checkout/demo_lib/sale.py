@@ -131,7 +131,7 @@ class SaleStack(Stack):
         self.let_go()
 
     def let_go(self) -> None:
-        for held in self.must("GET", "shop", "/holding")["holding"]:
+        for held in ask("GET", self.url["shop"] + "/holding")[1].get("holding", []):
             ask("POST", self.url["shop"] + "/release", {"token": held["token"]})
 
     def invitation(self) -> str:
@@ -164,10 +164,14 @@ def play(stack: SaleStack, scenarios: list[Scenario], path: str) -> bool:
         + ("naively, WITHOUT the barrier's fence" if stack.naive_check else "by treaty-relay"),
         flush=True,
     )
-    rows = [report.run_one(stack, "flash-sale", s) for s in scenarios]
+    rows = []
+    for scenario in scenarios:
+        row, text = report.run_one(stack, "flash-sale", scenario)
+        rows.append(row)
+        print(text, flush=True)
     print("\nreconciliation:", flush=True)
     agree = subprocess.run(stack.reconcile_command()).returncode == 0
     report.write({"scenarios": rows, "audit": stack.audit()}, path)
     fine = agree and all(map(report.good, rows))
-    print(f"{'all as expected' if fine else 'SOMETHING IS OFF'}; report in {os.path.relpath(path)}", flush=True)
+    print(f"{'All as expected' if fine else 'SOMETHING IS OFF'}; report in {os.path.relpath(path)}", flush=True)
     return fine

@@ -5,9 +5,9 @@ import sqlite3
 import subprocess
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from urllib.parse import parse_qs, urlsplit
 
 from matrix import Background, check, ending, in_time, scenario, wallet_of
+from output.books import run_mariadb
 from stack import until
 
 
@@ -153,13 +153,7 @@ def write_wallet(stack, user, balance):
             db.execute(sql)
         db.close()
         return
-    url = urlsplit(dsn)
-    socket = parse_qs(url.query).get("socket")
-    where = ["-S", socket[0]] if socket else [
-        "-h", url.hostname, "-P", str(url.port)]
-    subprocess.run(["mariadb", "--no-defaults", "-u", url.username or "root",
-                    *where, url.path.strip("/"), "-e", sql], check=True,
-                   env={**os.environ, "MYSQL_PWD": url.password or ""})
+    run_mariadb(dsn, sql)
 
 
 @scenario("a foreign UPDATE makes a row dirty", "hung, then repaired")

@@ -5,6 +5,7 @@ import time
 
 from delay_scenarios import place
 from matrix import Background, check, ending
+from output.books import save_opening
 from scenarios import write_wallet
 from stack import until
 
@@ -68,6 +69,10 @@ def waiting_for_its_time(stack):
 
 def leave(stack):
     """Lines that say what is there."""
+    if stack.db == "servers":  # where every mode works, also XA
+        stack.shelf = "postgresql"
+    stack.use("at")
+    save_opening(stack.dir, stack.dsn)
     lines = [
         f"{hung_by_a_dirty_row(stack)}  hung: a row was changed by hand; the "
         "difference waits for you",
@@ -77,10 +82,10 @@ def leave(stack):
         lines.append(f"{dead_letter(stack)}  hung: a dead letter; notify is down")
     lines.append(f"{undecided(stack)}  undecided, with a row lock for which "
                  "another buyer waits")
+    if has_messages:
+        waiting_for_its_time(stack)
+        stack.use("at")
+        lines.append("and a message that waits for its time; what has finished "
+                     "is in the archive")
     waiting_for_a_lock(stack)
-    if not has_messages:
-        return lines
-    waiting_for_its_time(stack)
-    stack.use("at")
-    return lines + ["and a message that waits for its time; what has finished "
-                    "is in the archive"]
+    return lines

@@ -3,6 +3,8 @@ import contextlib
 import json
 import os
 import re
+import select
+import shlex
 import shutil
 import signal
 import subprocess
@@ -11,6 +13,7 @@ import tempfile
 import time
 import urllib.error
 import urllib.request
+from http.client import HTTPException
 
 from lossy import LossyProxy
 from matrix import MODES, ONLY_IF_NAMED
@@ -23,6 +26,7 @@ USERS = 40
 WALLET = 10000
 ITEMS = {"pen": (5000, 3), "book": (5000, 20)}
 RARE = (1, 100)  # of each mode its own
+RESTARTS = 3  # that may fail in a row, in a demo that stays up
 
 
 def ask(method, url, body=None, timeout=60, token=None):
@@ -42,7 +46,7 @@ def ask(method, url, body=None, timeout=60, token=None):
             return e.code, json.load(e)
         except ValueError:
             return e.code, {}
-    except (OSError, ValueError):
+    except (OSError, ValueError, HTTPException):
         return 0, {}
 
 
@@ -79,6 +83,7 @@ class Process:
     """One program that says 'NAME ready …' and may be killed and restarted."""
 
     clean_status = 0
+    is_kept = False  # the user may kill it
 
     def __init__(self, name, argv, log, ready):
         self.name, self.argv, self.log, self.ready = name, argv, log, ready
@@ -121,9 +126,15 @@ class Process:
         except subprocess.TimeoutExpired:
             self.kill()
             status = f"kill: still there after {seconds} s"
-        if status != self.clean_status:
-            print(f"{self.name} ended with {status}, see {self.log}")
-        return status == self.clean_status
+        return self.judge(status)
+
+    def judge(self, status):
+        """False after saying that it should not have ended so."""
+        well = status == self.clean_status or (
+            self.is_kept and status in (-signal.SIGKILL, -signal.SIGTERM))
+        if not well:
+            print(f"{self.name} ended with {status}, see {self.log}", flush=True)
+        return well
 
 
 class Shelf:
@@ -149,6 +160,7 @@ class Stack:
         os.chmod(self.dir, 0o711)  # the database servers run as other users
         self.servers = []  # what runs them, to be ended
         self.shelves = {}
+        self.shelf = "sqlite"  # of every mode but XA
         self.processes = {}
         self.clean = True
         # Services that hear of paid orders by events, and how many of those
@@ -202,6 +214,14 @@ class Stack:
     def databases(self):
         files = {n: f"sqlite:{self.dir}/{n}.db"
                  for n in ("order", "user", "goods", "notify")}
+        if self.db == "postgresql":  # for XA, in a demo without other servers
+            server = self.start_servers("db", "postgresql")["postgresql"]
+            for name in ("order", "user", "goods"):
+                subprocess.run(["psql", "-qX", server, "-c",
+                                f'CREATE DATABASE "{name}"'], check=True)
+                files[name] = f"{server.rsplit('/', 1)[0]}/{name}"
+            self.shelves["postgresql"] = Shelf(files["goods"], filled=True)
+            return files
         if self.db == "servers":
             servers = self.start_servers("db")
             files["order"] = servers["postgresql"]
@@ -246,9 +266,6 @@ class Stack:
         """Before the service starts: capture also covers later tables."""
         subprocess.run([os.path.join(self.build, "bin/treaty"), "at",
                         "install", dsn], check=True, stdout=subprocess.DEVNULL)
-        print(f"demo: ran `treaty at install {dsn}`\n"
-              "demo: order's PostgreSQL is under capture: triggers record its "
-              "undo images, and other writers wait", flush=True)
 
     def heartbeat_options(self):
         # who is silent for three times that is gone, but not before the
@@ -328,7 +345,7 @@ class Stack:
     def use(self, mode):
         """Checkouts are in this mode from now on."""
         self.mode = "msg" if mode in ("events", "brokers") else mode
-        wanted = self.shelves["postgresql" if mode == "xa" else "sqlite"]
+        wanted = self.shelves["postgresql" if mode == "xa" else self.shelf]
         if wanted.dsn != self.dsn["goods"]:
             self.move_goods(wanted)
 
@@ -355,9 +372,11 @@ class Stack:
     def describe(self):
         if self.db == "embedded":
             return "three SQLite files"
+        if self.db == "postgresql":
+            return "three PostgreSQL databases"
         goods = "SQLite"
         if self.dsn["goods"].startswith("postgresql:"):
-            goods = "another database of PostgreSQL (SQLite has no XA)"
+            goods = "PostgreSQL"
         return ("order on PostgreSQL under capture, user on MariaDB, "
                 f"goods on {goods}")
 
@@ -374,35 +393,65 @@ class Stack:
         if said:
             print(f"Log in as admin with the one-time password {said[1]}")
         print("There you find\n  " + "\n  ".join(left))
-        print("The services:")
+        print("The services, which the demo restarts if you kill them:")
         for name in (*self.services, *self.hearers):
-            print(f"  {name:<16} {self.url[name]}  {self.dsn.get(name, '')}")
+            print(f"  {name:<16} {self.url[name]}  "
+                  f"pid {self.processes[name].popen.pid:<7} "
+                  f"{self.dsn.get(name, '')}".rstrip())
         print(f"  {'agents':<16} {self.agents}")
+        books = os.path.normpath(os.path.join(HERE, "../books"))
         print("Try in another terminal:\n"
               f"  export TREATY_DATA_DIR={self.dir}/{treatyd} "
               f"PATH={os.path.join(self.build, 'bin')}:$PATH\n"
               "  treaty tx list --hung\n"
               f"  curl -s {self.url['order']}/checkout -d '"
               '{"token":"mine","user":"u1","item":"book","quantity":2}'
-              "'")
+              "'\n"
+              f"  {shlex.join([books, self.dir])}")
         if "notify" in self.services:
             print(f"  curl -s {self.url['notify']}/down -d '" '{"down":0}' "'")
+        print("The console's search and `treaty find` take an order's number or "
+              "token.")
+        if "notify" in self.services:
+            print('A checkout can name its "mode": "at", "tcc", "saga" or '
+                  + ('"xa".' if self.db == "servers" else
+                     '"msg". XA needs: make demo KEEP=1 MODE=xa'))
         self.pause()
 
     def pause(self):
-        """Until the user wants everything stopped."""
-        print(("Press Enter" if sys.stdin.isatty() else
-               "Interrupt or end this process") + " to stop everything.",
-              flush=True)
+        """Until the user wants everything stopped, restart what ends."""
+        terminal = [sys.stdin] if sys.stdin.isatty() else []
+        watched = [p for p in self.processes.values() if isinstance(p, Process)]
+        for process in watched:
+            process.is_kept = True
         try:
-            if sys.stdin.isatty():
-                sys.stdin.readline()
-            else:
-                while True:
-                    signal.pause()
+            print(("Press Enter" if terminal else
+                   "Interrupt or end this process") + " to stop everything.",
+                  flush=True)
+            while not select.select(terminal, [], [], 0.2)[0]:
+                watched = [p for p in watched if self.keep_running(p)]
+            sys.stdin.readline()
         except KeyboardInterrupt:
             pass
         self.let_go()
+
+    def keep_running(self, process):
+        """False if it has ended, and does not start again."""
+        if process.popen.poll() is None:
+            return True
+        self.clean = process.judge(process.popen.returncode) and self.clean
+        for _ in range(RESTARTS):
+            try:
+                process.start()
+            except (RuntimeError, TimeoutError):
+                process.kill()
+            else:
+                print(f"{process.name} had ended, and runs again as pid "
+                      f"{process.popen.pid}", flush=True)
+                return True
+        print(f"{process.name} does not start again, see {process.log}",
+              flush=True)
+        return False
 
     def said(self):
         """The log of treatyd."""
@@ -483,8 +532,9 @@ class Stack:
     def let_go(self):
         """Whoever waits at a breakpoint goes on."""
         for name in ("order", "user", "goods", *self.hearers):
-            for held in self.holds(name):
-                self.go_on(name, held["token"])
+            with contextlib.suppress(RuntimeError):  # it is down: nobody waits
+                for held in self.holds(name):
+                    self.go_on(name, held["token"])
 
     def status(self, xid):
         """The name of its status, also when it has finished."""

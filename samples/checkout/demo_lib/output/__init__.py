@@ -1,0 +1,1 @@
+"""What the demo shows: the screen, the two purchases of each mode, and the books."""

@@ -113,6 +113,15 @@ bool lock_key_is_row(struct bytes key)
 	       !memchr(names.data, 0, names.len);
 }
 
+bool lock_key_is_capture(struct bytes key)
+{
+	struct bytes resource, table, values;
+
+	return lock_key_parse(key, &resource, &table, &values) == OK &&
+	       bytes_equal(table, BYTES(LOCK_KEY_CAPTURE_TABLE)) &&
+	       !lock_key_is_row(key);
+}
+
 static void print_bytes(struct buf *out, struct bytes b)
 {
 	for (size_t i = 0; i < b.len; i++) {
@@ -157,6 +166,10 @@ void lock_key_print(struct buf *out, struct bytes key)
 
 	if (parse(key, &resource, &names, &values) != OK) {
 		hex_put(out, key);
+		return;
+	}
+	if (lock_key_is_capture(key)) {
+		buf_put_text(out, "(other rows)");
 		return;
 	}
 	print_bytes(out, next_name(&names));

@@ -44,8 +44,13 @@ MUST_CHECK int lock_key_parse(struct bytes key, struct bytes *resource,
  * makes keys of its own locks rows with them. */
 bool lock_key_is_row(struct bytes key);
 
+/* A transaction's branches under capture hold one key of this table (wire/capture.h). */
+#define LOCK_KEY_CAPTURE_TABLE "treaty_at.change"
+bool lock_key_is_capture(struct bytes key);
+
 /* For people: `table(1, 'x')`, of a constraint `table(id = 1)`; bytes that are not printable ASCII or UTF-8
- * come as \xNN. A key that cannot be parsed comes as hexadecimal. */
+ * come as \xNN. A key that cannot be parsed comes as hexadecimal, and capture's as
+ * `(other rows)`. */
 void lock_key_print(struct buf *out, struct bytes key);
 
 #endif

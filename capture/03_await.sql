@@ -69,28 +69,48 @@ BEGIN
 END $$;
 
 -- The error of a wait that has given up; `reasons` are those of reasons_to_give_way(). Agents read
--- the holder from the detail. The client packages compare the hint, and queue for the row whose name
--- is in the constraint field.
+-- the holder from the detail, and the row from the schema, table and column fields; the last has
+-- its key, if the caller may see that. The client packages compare the hint, and queue for the row
+-- whose name is in the constraint field.
+CREATE OR REPLACE FUNCTION treaty_at.raise_row_conflict(
+  holder text, rel regclass, need bigint, row_name text, why text, advice text, is_job boolean,
+  timed_out boolean, reasons record)
+RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  is_hung boolean := NOT reasons.holder_rolls_back AND treaty_at.is_hung(holder);
+  missing_agent text := treaty_at.missing_agent();
+  names text[];
+  key text;
+BEGIN
+  PERFORM treaty_at.count_one('treaty_at.conflicts');
+  SELECT treaty_at.names_of(c.rel), coalesce(c.new_key, c.old_key) INTO names, key
+  FROM treaty_at.change c
+  WHERE c.lock = need AND c.xid = holder AND treaty_at.may_see_keys(c.rel) LIMIT 1;
+  RAISE 'a row of % is locked by the global transaction %, %', rel, holder,
+    CASE WHEN is_hung
+      THEN format('which is hung; no retry can succeed until an operator resolves it'
+                  ' (see "treaty tx show %s")', holder)
+      ELSE why || '; roll back and try again' || missing_agent
+           || CASE WHEN is_job OR missing_agent = '' THEN advice ELSE '' END
+    END || coalesce('; the row is ' || names[2] || left(key, 200), '')
+    USING ERRCODE = CASE WHEN timed_out THEN 'lock_not_available' ELSE 'serialization_failure' END,
+      DETAIL = 'Holder: ' || holder,
+      SCHEMA = coalesce(names[1], ''), TABLE = coalesce(names[2], ''), COLUMN = coalesce(key, ''),
+      CONSTRAINT = CASE WHEN is_hung THEN '' ELSE coalesce(row_name, '') END,
+      HINT = CASE WHEN NOT is_hung
+                       AND (reasons.holder_rolls_back OR reasons.blocks_holder OR reasons.blocks_other)
+                  THEN treaty_at.retry_hint()
+                  ELSE 'The holder must end first.' END;
+END $$;
+
+-- For a wait that began before an upgrade from version 5.
 CREATE OR REPLACE FUNCTION treaty_at.raise_conflict(
   holder text, rel regclass, row_name text, why text, advice text, is_job boolean,
   timed_out boolean, reasons record)
 RETURNS void LANGUAGE plpgsql AS $$
-DECLARE
-  code text := CASE WHEN timed_out THEN 'lock_not_available' ELSE 'serialization_failure' END;
-  missing_agent text := treaty_at.missing_agent();
 BEGIN
-  PERFORM treaty_at.count_one('treaty_at.conflicts');
-  IF NOT reasons.holder_rolls_back AND treaty_at.is_hung(holder) THEN
-    RAISE 'a row of % is locked by the global transaction %, which is hung; no retry can succeed'
-      ' until an operator resolves it (see "treaty tx show %")', rel, holder, holder
-      USING ERRCODE = code, DETAIL = 'Holder: ' || holder, HINT = 'The holder must end first.';
-  END IF;
-  RAISE 'a row of % is locked by the global transaction %, %; roll back and try again%', rel, holder,
-    why, missing_agent || CASE WHEN is_job OR missing_agent = '' THEN advice ELSE '' END
-    USING ERRCODE = code, DETAIL = 'Holder: ' || holder, CONSTRAINT = coalesce(row_name, ''),
-      HINT = CASE WHEN reasons.holder_rolls_back OR reasons.blocks_holder OR reasons.blocks_other
-                  THEN treaty_at.retry_hint()
-                  ELSE 'The holder must end first.' END;
+  PERFORM treaty_at.raise_row_conflict(holder, rel, NULL, row_name, why, advice, is_job, timed_out,
+                                       reasons);
 END $$;
 
 -- Returns when the holder has released its locks. The waiter may hold row locks that the holder
@@ -208,7 +228,8 @@ BEGIN
     advice := advice || '; if this write comes from the holder''s own cancel handler or outside'
                         ' block, it can never have the row';
   END IF;
-  PERFORM treaty_at.raise_conflict(holder, rel, row_name, why, advice, is_job, timed_out, reasons);
+  PERFORM treaty_at.raise_row_conflict(holder, rel, need, row_name, why, advice, is_job, timed_out,
+                                       reasons);
 EXCEPTION WHEN no_data_found THEN
   RETURN;
 END $$;

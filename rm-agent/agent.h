@@ -134,6 +134,9 @@ struct agent_conflict {
 	char holder[XID_LEN_MAX + 1]; /* xid; "": not known; or MSG_SOMEBODY */
 	uint8_t key[AGENT_KEY_MAX];   /* lock key, see base/lock_key.h */
 	size_t key_len;               /* 0: not known, or longer than that */
+	uint8_t shown
+		[AGENT_KEY_MAX]; /* the key for people: its label, or itself */
+	size_t shown_len;        /* likewise */
 	uint64_t holder_age_ms;
 	bool holder_hung; /* it waits for an operator */
 	/* With OK: the transaction has an earlier, open XA branch on this resource. */
@@ -151,6 +154,7 @@ struct agent_branch {
 	/* So many at the end of .lock_keys others may hold at the same time, if
 	 * they want them shared, too. */
 	size_t n_shared_keys;
+	struct bytes key_labels;  /* base/key_labels.h; may be empty */
 	struct bytes application; /* whose it is; empty: this program's own */
 	struct bytes application_data;
 	struct bytes sql; /* wire/sql_summary.h; may be empty */

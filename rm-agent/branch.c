@@ -29,8 +29,20 @@ uint64_t agent_tx_serial(const struct treaty_tx *tx)
 
 /* ---- conflicts ---- */
 
+/* The key of a conflict, or its label. */
+static struct bytes shown_key(const struct msg *reply)
+{
+	return reply->name.len > 0 ? reply->name : reply->key;
+}
+
 static void keep_conflict(struct agent_conflict *out, const struct msg *reply)
 {
+	const struct bytes shown = shown_key(reply);
+
+	if (shown.len > 0 && shown.len <= AGENT_KEY_MAX) {
+		memcpy(out->shown, shown.data, shown.len);
+		out->shown_len = shown.len;
+	}
 	if (reply->holder.len > 0 && reply->holder.len <= XID_LEN_MAX) {
 		memcpy(out->holder, reply->holder.data, reply->holder.len);
 		out->holder[reply->holder.len] = '\0';
@@ -65,7 +77,7 @@ static int conflicting(const struct msg *reply, const char *xid)
 
 	buf_init(&row, &mem_heap);
 	if (reply->key.len > 0)
-		lock_key_print(&row, reply->key);
+		lock_key_print(&row, shown_key(reply));
 	else
 		buf_put_text(&row, "a row");
 	if (bytes_equal(reply->holder, BYTES(MSG_SOMEBODY)))
@@ -196,6 +208,7 @@ static int hooked_register(struct treaty_tx *tx, const struct agent_branch *b,
 		.schedule_ms = b->schedule_ms,
 		.n_schedule = b->n_schedule,
 		.topic = b->topic,
+		.input = b->key_labels,
 		.list = b->lock_keys,
 		.n_list = b->n_lock_keys,
 		.n_shared = b->n_shared_keys,

@@ -169,6 +169,13 @@ int lock_keys_put_value(struct buf *out, struct value v)
 	return OK;
 }
 
+int lock_keys_put_own_value(struct buf *out, const struct table *t,
+			    struct value v)
+{
+	return lock_keys_put_value(
+		out, t->dialect == DIALECT_MYSQL ? mysql_text_plain(v) : v);
+}
+
 /* ---- keys ---- */
 
 static int put_value(struct buf *out, const struct table *t,
@@ -482,6 +489,25 @@ static int add_common(struct lock_keys *k, struct bytes resource,
 	return rc == OK ? lock_keys_add_key(k, buf_bytes(key), true) : rc;
 }
 
+static int note_label(struct lock_keys *k, struct bytes resource,
+		      const struct table *t, const struct row *row,
+		      struct bytes key)
+{
+	struct buf label;
+	int rc;
+
+	buf_init(&label, k->arena->mem);
+	rc = begin(&label, resource, t);
+	for (size_t i = 0; rc == OK && i < t->n_key; i++)
+		rc = lock_keys_put_own_value(&label, t, row_key(t, row, i));
+	if (rc == OK)
+		rc = buf_error(&label);
+	if (rc == OK)
+		rc = key_labels_note(k->labels, key, buf_bytes(&label));
+	buf_fini(&label);
+	return rc;
+}
+
 static int add_rows(struct lock_keys *k, struct bytes resource, bool common,
 		    const struct image *img)
 {
@@ -498,6 +524,9 @@ static int add_rows(struct lock_keys *k, struct bytes resource, bool common,
 			       : lock_keys_put(&key, resource, img->table, row);
 		if (rc == OK)
 			rc = lock_keys_add_key(k, buf_bytes(&key), false);
+		if (rc == OK && k->labels && row->lock_text && !k->stored)
+			rc = note_label(k, resource, img->table, row,
+					buf_bytes(&key));
 		if (rc == OK && common)
 			rc = add_common(k, resource, img->table, row, &key);
 	}

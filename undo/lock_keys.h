@@ -18,7 +18,7 @@
  *  - Order is that of first appearance, but those that are wanted shared are last.
  */
 
-#include "base/lock_key.h"
+#include "base/key_labels.h"
 #include "base/map.h"
 #include "undo/image.h"
 
@@ -41,6 +41,7 @@ struct lock_keys {
 	/* What .common would be for another resource; may be NULL. */
 	bool (*is_common)(void *ctx, struct bytes resource);
 	void *ctx;
+	struct key_labels *labels; /* gets those of added rows; may be NULL */
 };
 
 /* Copies resource. E_NOMEM. */
@@ -74,6 +75,10 @@ bool lock_keys_has(const struct lock_keys *k, struct bytes key);
 
 /* One part of a key: a value that has no lock text, not NULL. E_NOMEM. */
 MUST_CHECK int lock_keys_put_value(struct buf *out, struct value v);
+
+/* The same for a label: the value as the row has it. */
+MUST_CHECK int lock_keys_put_own_value(struct buf *out, const struct table *t,
+				       struct value v);
 
 /* The key of one row, appended to *out. E_UNSUPPORTED as above. */
 MUST_CHECK int lock_keys_put(struct buf *out, struct bytes resource,

@@ -193,8 +193,11 @@ static int take_record(struct core *c, struct branch *b,
 		return E_NOMEM;
 	if (r->n_lock_keys == 0)
 		return OK;
-	return lock_set_new(&b->locks, &c->locks, r->lock_keys, r->n_lock_keys,
-			    r->n_shared_keys);
+	if (lock_set_new(&b->locks, &c->locks, r->lock_keys, r->n_lock_keys,
+			 r->n_shared_keys) != OK)
+		return E_NOMEM;
+	return lock_set_label(b->locks, &c->locks, r->lock_keys, r->n_lock_keys,
+			      r->key_labels, UINT64_MAX);
 }
 
 static int load_record(struct core *c, const struct row *row,

@@ -199,11 +199,15 @@ int branch_row_status(const struct branch *b)
 void row_put_branch(struct core *c, const struct branch *b, const struct gtx *g,
 		    const struct branch_record *r, bool forced)
 {
+	struct branch_record labelled = *r;
 	struct buf body;
 	struct row *row;
 
 	buf_init(&body, &c->fx.arena.as_mem);
-	record_put_branch(&body, r);
+	lock_table_put_labels(&c->locks, r->lock_keys, r->n_lock_keys, &body);
+	labelled.key_labels = fx_take(&c->fx, &body);
+	buf_init(&body, &c->fx.arena.as_mem);
+	record_put_branch(&body, &labelled);
 	row = row_put(c, ROW_BRANCH, b->id, fx_take(&c->fx, &body), forced);
 	row->gtx = g->party.number;
 	row->status = (int)shown(r);

@@ -113,11 +113,48 @@ static int init_keys(struct treaty_at *at, struct arena *arena, const char *xid,
 	return rc == OK ? add_key(keys, &key, false) : rc;
 }
 
+/* `text` is the row's key as capture lists it. */
+static int add_row_key(struct lock_keys *keys, struct bytes schema,
+		       struct bytes name, struct bytes text)
+{
+	struct buf key, table;
+	struct value *parts;
+	size_t n;
+	const int rc = pg_row_parse(text, keys->arena, &parts, &n);
+
+	if (rc != OK)
+		return rc;
+	buf_init(&key, &keys->arena->as_mem);
+	buf_init(&table, &keys->arena->as_mem);
+	table_put_name(&table,
+		       &(struct table){ .schema = schema, .name = name });
+	lock_key_begin(&key, keys->resource, buf_bytes(&table));
+	for (size_t k = 0; k < n; k++)
+		lock_key_value(&key, parts[k].data);
+	return buf_error(&table) == OK ? add_key(keys, &key, true) : E_NOMEM;
+}
+
+/* `letter` is the field's in PostgreSQL's protocol. The message comes first, and is not found. */
+static struct bytes error_field(struct bytes fields, char letter)
+{
+	const char start[] = { '\0', letter };
+	const char *found = fields.len ? memmem(fields.data, fields.len, start,
+						sizeof start)
+				       : NULL;
+
+	return bytes_of(found ? found + sizeof start : "");
+}
+
 int capture_branch_keep_key(struct treaty_at *at, const char *holder)
 {
+	const struct bytes fields = buf_bytes(&at->error.fields);
 	struct lock_keys keys = { 0 };
 	int rc = init_keys(at, &at->call_arena, holder, &keys);
 
+	if (rc == OK && error_field(fields, 'c').len > 0)
+		rc = add_row_key(&keys, error_field(fields, 's'),
+				 error_field(fields, 't'),
+				 error_field(fields, 'c'));
 	rc = rc == OK ? local_keep_keys(at, &keys)
 		      : at_fail(at, rc, "out of memory for lock keys");
 	lock_keys_fini(&keys);
@@ -126,33 +163,15 @@ int capture_branch_keep_key(struct treaty_at *at, const char *holder)
 
 static int add_row_keys(struct lock_keys *keys, const struct db_result *sealed)
 {
-	struct buf key, table;
 	int rc = OK;
 
-	buf_init(&key, &keys->arena->as_mem);
-	buf_init(&table, &keys->arena->as_mem);
-	for (size_t i = 0; rc == OK && i < sealed->n_rows; i++) {
-		const struct value text = db_value(sealed, i, SEAL_KEY);
-		struct value *parts;
-		size_t n;
-
-		if (text.type == VALUE_NULL)
-			continue;
-		rc = pg_row_parse(text.data, keys->arena, &parts, &n);
-		if (rc != OK)
-			return rc;
-		buf_clear(&table);
-		table_put_name(
-			&table,
-			&(struct table){
-				.schema = db_value(sealed, i, SEAL_SCHEMA).data,
-				.name = db_value(sealed, i, SEAL_TABLE).data });
-		lock_key_begin(&key, keys->resource, buf_bytes(&table));
-		for (size_t k = 0; k < n; k++)
-			lock_key_value(&key, parts[k].data);
-		rc = add_key(keys, &key, true);
-	}
-	return rc == OK ? buf_error(&table) : rc;
+	for (size_t i = 0; rc == OK && i < sealed->n_rows; i++)
+		if (db_value(sealed, i, SEAL_KEY).type != VALUE_NULL)
+			rc = add_row_key(keys,
+					 db_value(sealed, i, SEAL_SCHEMA).data,
+					 db_value(sealed, i, SEAL_TABLE).data,
+					 db_value(sealed, i, SEAL_KEY).data);
+	return rc;
 }
 
 /* ---- the branch ---- */

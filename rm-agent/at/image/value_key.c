@@ -253,7 +253,8 @@ static struct bytes unpadded(struct bytes lock_text, struct bytes value)
 }
 
 static int put_part(struct buf *out, const struct target *t,
-		    const struct value_part *part, const struct row *row)
+		    const struct value_part *part, const struct row *row,
+		    bool is_label)
 {
 	struct value v = row->values[part->column];
 	struct bytes text = text_of(t, row, part->column);
@@ -262,6 +263,8 @@ static int put_part(struct buf *out, const struct target *t,
 		lock_key_null(out);
 	else if (part->match == MATCH_ANY)
 		lock_key_value(out, BYTES("*"));
+	else if (is_label)
+		return lock_keys_put_own_value(out, t->table, v);
 	else if (part->match == MATCH_LOOSE)
 		return put_loose(out, v);
 	else if (part->match == MATCH_VALUE ||
@@ -276,9 +279,9 @@ static int put_part(struct buf *out, const struct target *t,
 	return OK;
 }
 
-int value_key_put(struct buf *out, struct bytes resource,
-		  const struct target *t, const struct value_key *key,
-		  const struct row *row)
+static int put_key(struct buf *out, struct bytes resource,
+		   const struct target *t, const struct value_key *key,
+		   const struct row *row, bool is_label)
 {
 	int rc = OK;
 
@@ -296,6 +299,20 @@ int value_key_put(struct buf *out, struct bytes resource,
 	lock_key_begin_constraint(out, resource, key->table, key->names,
 				  key->n);
 	for (size_t i = 0; rc == OK && i < key->n; i++)
-		rc = put_part(out, t, &key->parts[i], row);
+		rc = put_part(out, t, &key->parts[i], row, is_label);
 	return rc == OK ? buf_error(out) : rc;
+}
+
+int value_key_put(struct buf *out, struct bytes resource,
+		  const struct target *t, const struct value_key *key,
+		  const struct row *row)
+{
+	return put_key(out, resource, t, key, row, false);
+}
+
+int value_key_put_label(struct buf *out, struct bytes resource,
+			const struct target *t, const struct value_key *key,
+			const struct row *row)
+{
+	return put_key(out, resource, t, key, row, true);
 }

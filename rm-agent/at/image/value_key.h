@@ -37,5 +37,10 @@ MUST_CHECK int value_key_put(struct buf *out, struct bytes resource,
 			     const struct target *t,
 			     const struct value_key *key,
 			     const struct row *row);
+/* The same for that key's label (base/key_labels.h), if the row has the key. E_NOMEM. */
+MUST_CHECK int value_key_put_label(struct buf *out, struct bytes resource,
+				   const struct target *t,
+				   const struct value_key *key,
+				   const struct row *row);
 
 #endif

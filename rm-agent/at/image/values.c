@@ -73,13 +73,14 @@ static int note_rows(struct work *w, const struct value_key *key,
 	const struct table *t = w->target->table;
 	struct lock_keys states = { 0 };
 	struct arena scratch;
-	struct buf one;
+	struct buf one, label;
 	int rc;
 
 	if (img->n_rows == 0)
 		return OK;
 	arena_init(&scratch, w->at->mem, 0);
 	buf_init(&one, w->at->mem);
+	buf_init(&label, &scratch.as_mem);
 	rc = lock_keys_init(&states, &scratch, resource);
 	for (size_t i = 0; rc == OK && i < other->n_rows; i++) {
 		rc = put_state(&one, t, key, &other->rows[i]);
@@ -93,6 +94,12 @@ static int note_rows(struct work *w, const struct value_key *key,
 		rc = value_key_put(&one, resource, w->target, key,
 				   &img->rows[i]);
 		lock.key = buf_bytes(&one);
+		if (rc == OK)
+			rc = value_key_put_label(&label, resource, w->target,
+						 key, &img->rows[i]);
+		if (rc == OK)
+			rc = key_labels_note(&w->at->local.labels, lock.key,
+					     buf_bytes(&label));
 		if (rc == OK)
 			rc = keep(&w->at->local, lock);
 		else if (rc == E_NOTFOUND)

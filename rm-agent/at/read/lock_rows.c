@@ -54,6 +54,8 @@ static int collect_exclusive_keys(struct work *w, const struct image *rows,
 	struct lock_keys set = { 0 };
 	int rc = local_lock_keys(w->at, w->arena, &set);
 
+	/* Only a local transaction in a global one registers them. */
+	set.labels = w->at->local.images ? &w->at->local.labels : NULL;
 	k->n = 0;
 	k->shared = shared;
 	k->keys = arena_array(w->arena, KEYS_PER_ROW * n + 1, sizeof *k->keys);

@@ -58,6 +58,7 @@ static int collect_keys(struct treaty_at *at, struct lock_keys *k)
 	struct record *r = &at->local.record;
 	int rc = local_lock_keys(at, &at->local.arena, k);
 
+	k->labels = &at->local.labels;
 	for (size_t i = 0; rc == OK && i < r->n_items; i++) {
 		rc = lock_keys_add(k, &r->items[i].before);
 		if (rc == OK)
@@ -124,7 +125,7 @@ static int enlist(struct treaty_at *at, struct treaty_tx *tx, uint64_t wait_ms,
 	char stamp[IDENTITY_STAMP_MAX], data[AT_BRANCH_DATA_MAX];
 	struct agent_branch b = { .mode = MODE_AT, .wait_ms = wait_ms };
 	int rc = collect_keys(at, &k);
-	struct buf sql;
+	struct buf sql, labels;
 
 	if (rc == OK && kept_locks_add_keys(at, &k) != OK)
 		rc = at_fail(at, E_NOMEM, "out of memory for lock keys");
@@ -135,9 +136,13 @@ static int enlist(struct treaty_at *at, struct treaty_tx *tx, uint64_t wait_ms,
 	REQUIRE(k.n_shared <= k.n);
 	buf_init(&sql, &at->local.arena.as_mem);
 	branch_sql_put(&sql, at);
-	if (rc == OK && buf_error(&sql) != OK)
-		rc = at_fail(at, E_NOMEM, "out of memory for the SQL summary");
+	buf_init(&labels, &at->local.arena.as_mem);
+	key_labels_encode(&at->local.labels, k.keys, k.n, &labels);
+	if (rc == OK && (buf_error(&sql) != OK || buf_error(&labels) != OK))
+		rc = at_fail(at, E_NOMEM,
+			     "out of memory for the branch's summary");
 	if (rc == OK) {
+		b.key_labels = buf_bytes(&labels);
 		b.sql = buf_bytes(&sql);
 		b.resource = bytes_of(at_resource_id(at->resource));
 		/* Without an undo record, no failover and no new undo table can lose one. */

@@ -100,8 +100,8 @@ int at_fail_waiting(struct treaty_at *at, const struct db_error *error,
 		return fail_as(at, error->err, error, AT_WAITING_FOR_CHECK);
 	buf_init(&what, at->mem);
 	buf_put_text(&what, "waiting for ");
-	if (c->key_len)
-		lock_key_print(&what, (struct bytes){ c->key, c->key_len });
+	if (c->shown_len)
+		lock_key_print(&what, (struct bytes){ c->shown, c->shown_len });
 	else
 		buf_put_text(&what, "a row");
 	buf_printf(&what, ", which the global transaction %s holds%s",
@@ -210,8 +210,9 @@ static int fail_conflict(struct treaty_at *at, int code,
 	if (!said)
 		buf_put_text(&e->text,
 			     " is held by another global transaction");
-	else if (c->key_len)
-		lock_key_print(&e->text, (struct bytes){ c->key, c->key_len });
+	else if (c->shown_len)
+		lock_key_print(&e->text,
+			       (struct bytes){ c->shown, c->shown_len });
 	else
 		buf_put_text(&e->text, "(key too long to show)");
 	if (said)

@@ -67,9 +67,24 @@ int kept_locks_note(struct treaty_at *at, const struct bytes *keys, size_t n,
 	return OK;
 }
 
+/* Labels an update key like its row. */
+static int label_update_key(struct local *l, struct bytes row_key,
+			    struct bytes key)
+{
+	struct buf row_label;
+	struct bytes label;
+
+	buf_init(&row_label, &l->arena.as_mem);
+	if (!key_labels_find(&l->labels, row_key, &row_label))
+		return OK;
+	label = kept_locks_update_key(&l->arena, buf_bytes(&row_label));
+	return label.len > 0 ? key_labels_note(&l->labels, key, label)
+			     : E_NOMEM;
+}
+
 int kept_locks_add_keys(struct treaty_at *at, struct lock_keys *k)
 {
-	const struct local *l = &at->local;
+	struct local *l = &at->local;
 	int rc = OK;
 
 	/* First, while the set has only the row keys of the writes. */
@@ -83,6 +98,8 @@ int kept_locks_add_keys(struct treaty_at *at, struct lock_keys *k)
 			rc = E_NOMEM;
 		else if (key.len > 0)
 			rc = lock_keys_add_key(k, key, false);
+		if (rc == OK && key.len > 0)
+			rc = label_update_key(l, l->kept[i].key, key);
 	}
 	for (size_t i = 0; rc == OK && i < l->n_kept; i++)
 		rc = lock_keys_add_key(k, l->kept[i].key, true);

@@ -10,6 +10,7 @@ void local_init(struct local *l, const struct mem *mem)
 {
 	l->state = LOCAL_IDLE;
 	arena_init(&l->arena, mem, 0);
+	l->labels.arena = &l->arena;
 	arena_init(&l->key_arena, mem, 0);
 }
 
@@ -205,6 +206,7 @@ void local_drop_images(struct treaty_at *at)
 	l->n_values = l->cap_values = 0;
 	l->kept = NULL;
 	l->n_kept = l->cap_kept = 0;
+	l->labels = (struct key_labels){ .arena = &l->arena };
 	l->rows = l->n_counted = 0;
 	arena_reset(&l->arena);
 }
@@ -311,6 +313,7 @@ int local_enter(struct treaty_at *at, struct treaty_tx *tx)
 	/* The end of a transaction without images may have passed unseen. */
 	db_locks_released(at->db);
 	l->blocked_reads = 0;
+	l->labels = (struct key_labels){ .arena = &l->arena };
 	l->images = true;
 	l->serial = serial;
 	return OK;

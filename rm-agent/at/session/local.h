@@ -79,6 +79,8 @@ struct local {
 	size_t n_values, cap_values;
 	struct kept_lock *kept; /* in the arena; only with .images */
 	size_t n_kept, cap_kept;
+	struct key_labels
+		labels; /* of its lock keys; in the arena, and only with .images */
 	/* It is outside, and has written a barrier's row for this transaction. */
 	char barrier_gid[XID_LEN_MAX + 1];
 	struct savepoint *saves;

@@ -39,14 +39,20 @@ static void search_set(const struct lock_set *set, struct bytes resource,
 		       struct blocker_view *v)
 {
 	for (size_t i = 0; set && i < set->n; i++) {
+		const struct lock *l = lock_set_at(set, i);
 		size_t n = collect_waiters(set, i, waiters);
-		bool first = v->key.len == 0 && lock_set_at(set, i)->contended;
+		bool first = v->key.len == 0 && l->contended;
 
 		if (n <= *longest && !first)
 			continue;
 		*longest = n;
 		v->resource = resource;
-		v->key = set->keys[i];
+		v->key = lock_set_shown(set)[i];
+		if (n > 0)
+			v->key = lock_shown_to(
+				l, CONTAINER_OF(l->crowd->queue.next,
+						struct lock_slot, in_queue)
+					   ->wait->set);
 	}
 }
 

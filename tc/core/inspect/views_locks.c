@@ -47,6 +47,22 @@ static size_t count_database_waiters(const struct core *c,
 	return database_waits_count(c, b, BYTES(""));
 }
 
+/* Under capture, a waiter that names its row counts there alone. */
+static size_t count_queue(const struct lock_crowd *crowd)
+{
+	const struct lock *l = crowd->lock;
+	size_t n = 0;
+
+	LIST_EACH(node, &crowd->queue) {
+		const struct lock_slot *slot =
+			CONTAINER_OF(node, struct lock_slot, in_queue);
+
+		n += l->label.len > 0 ||
+		     lock_shown_to(l, slot->wait->set).data == l->key;
+	}
+	return n;
+}
+
 static void give_locks(struct lock_walk *walk, const struct branch *b)
 {
 	const struct gtx *g = b->gtx;
@@ -62,11 +78,11 @@ static void give_locks(struct lock_walk *walk, const struct branch *b)
 	const struct lock_crowd *crowd;
 
 	for (size_t i = 0; i < locks->n && !walk->over; i++) {
-		v.key = locks->keys[i];
+		v.key = lock_set_shown(locks)[i];
 		/* Captured rows are shared only here, because the database keeps writers apart. */
 		v.shared = !v.captured && lock_set_shares(locks, i);
 		crowd = b->locks ? lock_set_at(locks, i)->crowd : NULL;
-		v.n_waiters = crowd ? length(&crowd->queue) : 0;
+		v.n_waiters = crowd ? count_queue(crowd) : 0;
 		/* Under capture, the first key stands for the transaction's other rows. */
 		if (v.captured)
 			v.n_waiters +=
@@ -198,7 +214,7 @@ static bool give_edges(const struct core *c, const struct waiter *w,
 	for (size_t i = 0; i < w->set->n; i++) {
 		const struct lock *l = lock_set_at(w->set, i);
 
-		v.key = w->set->keys[i];
+		v.key = lock_shown_to(l, w->set);
 		v.shared = lock_set_shares(w->set, i);
 		v.n_holders = l->owner ? 1 : l->crowd->n_shares;
 		for (int which = 0; which < 2; which++) {

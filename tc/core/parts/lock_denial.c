@@ -27,12 +27,18 @@ int lock_denial_reserve(struct lock_denial **d, const struct mem *mem,
 	return OK;
 }
 
-void lock_denial_note(struct lock_denial *d, struct bytes key, uint64_t holder,
-		      bool deadlock)
+void lock_denial_note(struct lock_denial *d, const struct lock_set *set,
+		      const struct lock *l, uint64_t holder, bool deadlock)
 {
-	REQUIRE(key.len <= d->cap);
-	memcpy(d->key, key.data, key.len);
-	d->len = key.len;
+	const struct bytes shown = lock_shown_to(l, set);
+
+	REQUIRE(l->len <= d->cap);
+	memcpy(d->key, l->key, l->len);
+	d->len = l->len;
+	d->shown_len = shown.data != l->key && shown.len <= sizeof d->shown
+			       ? shown.len
+			       : 0;
+	memcpy(d->shown, shown.data, d->shown_len);
 	d->holder = holder;
 	d->deadlock = deadlock;
 }
@@ -53,7 +59,9 @@ void lock_denial_print(struct buf *out, const struct lock_denial *d,
 
 	buf_put_text(out, "global lock not granted: ");
 	end = out->len + ROW_SHOWN_MAX;
-	lock_key_print(out, key);
+	lock_key_print(out, d->shown_len > 0
+				    ? (struct bytes){ d->shown, d->shown_len }
+				    : key);
 	if (out->len > end) {
 		while ((out->data[end] & 0xc0) == 0x80)
 			end--;

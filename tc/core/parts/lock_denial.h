@@ -16,7 +16,9 @@
 struct lock_denial {
 	uint64_t holder; /* 0: the lock was granted after all */
 	bool deadlock;
-	size_t len, cap;
+	uint8_t shown
+		[512]; /* lock_shown_to(), if that differs from .key and fits */
+	size_t shown_len, len, cap;
 	uint8_t key[];
 };
 
@@ -24,9 +26,9 @@ struct lock_denial {
 MUST_CHECK int lock_denial_reserve(struct lock_denial **d,
 				   const struct mem *mem,
 				   const struct lock_set *set);
-/* `key` is of a set for which room was reserved. */
-void lock_denial_note(struct lock_denial *d, struct bytes key, uint64_t holder,
-		      bool deadlock);
+/* `l` is in `set`, for which room was reserved. */
+void lock_denial_note(struct lock_denial *d, const struct lock_set *set,
+		      const struct lock *l, uint64_t holder, bool deadlock);
 /* Withdraws the denial if the granted set has its key. Either may be NULL. */
 void lock_denial_granted(struct lock_denial *d, const struct lock_set *set);
 /* Appends the line for the history. */

@@ -66,6 +66,7 @@ enum branch_tag {
 	BR_TURN = 26,
 	BR_DISPATCHED = 27,
 	BR_SQL = 28,
+	BR_KEY_LABELS = 29,
 };
 
 enum tombstone_tag {
@@ -207,6 +208,7 @@ static const struct member of_branch[] = {
 	[BR_STOPPED] = { TEXT, AT(stopped), 0 },
 	[BR_GIVEN_UP] = { TEXT, AT(given_up), 0 },
 	[BR_SQL] = { TEXT, AT(sql), 0 },
+	[BR_KEY_LABELS] = { TEXT, AT(key_labels), 0 },
 };
 #undef AT
 

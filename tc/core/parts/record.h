@@ -88,7 +88,8 @@ struct branch_record {
 	struct bytes detail;
 	const struct bytes *lock_keys;
 	size_t n_lock_keys;
-	size_t n_shared_keys; /* so many at their end are held shared */
+	size_t n_shared_keys;    /* so many at their end are held shared */
+	struct bytes key_labels; /* base/key_labels.h */
 	/* By whom and why; empty: it is not. Given up: .status is COMMITTED or
 	 * ROLLBACKED, as which it counts. */
 	struct bytes stopped;

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
-#include "base/lock_key.h"
+#include "base/key_labels.h"
 #include "tc/core/parts/lock_wait.h"
 #include "tests/fakes/flaky.h"
 
@@ -749,6 +749,51 @@ static void test_out_of_memory_leaves_no_trace(void **state)
 	}
 }
 
+static struct bytes row_key(struct arena *arena, const char *table,
+			    const char *value)
+{
+	struct buf key;
+
+	buf_init(&key, &arena->as_mem);
+	lock_key_begin(&key, BYTES("db"), bytes_of(table));
+	lock_key_value(&key, bytes_of(value));
+	return buf_bytes(&key);
+}
+
+static void test_a_lock_keeps_its_first_label_of_its_own_table(void **state)
+{
+	struct fixture *f = *state;
+	struct bytes keys[3], ann;
+	struct lock_set *set;
+	struct buf labels;
+	struct arena arena;
+
+	arena_init(&arena, &mem_heap, 0);
+	keys[0] = row_key(&arena, "account", "0E33");
+	keys[1] = row_key(&arena, "account", "0E4A");
+	keys[2] = row_key(&arena, "account", "0E60");
+	ann = row_key(&arena, "account", "ann");
+	buf_init(&labels, &arena.as_mem);
+	key_labels_put(&labels, 3, ann);
+	key_labels_put(&labels, 1, row_key(&arena, "other", "bob"));
+	key_labels_put(&labels, 1, BYTES("no key"));
+	key_labels_put(&labels, 0, ann);
+	key_labels_put(&labels, 0, row_key(&arena, "account", "Ann"));
+	key_labels_put(&labels, 2,
+		       row_key(&arena, "account", "beyond the limit"));
+	buf_put_text(&labels, "cut");
+	assert_int_equal(lock_set_new(&set, &f->t, keys, 3, 0), OK);
+	assert_int_equal(lock_set_label(set, &f->t, keys, 3, buf_bytes(&labels),
+					2 * ann.len),
+			 OK);
+	assert_true(bytes_equal(lock_set_shown(set)[0], ann));
+	assert_true(bytes_equal(lock_set_shown(set)[1], keys[1]));
+	assert_true(bytes_equal(lock_set_shown(set)[2], keys[2]));
+	lock_set_free(set, &f->t);
+	assert_int_equal(f->t.label_bytes, 0);
+	arena_fini(&arena);
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -772,6 +817,7 @@ int main(void)
 		T(test_a_closing_one_is_told_first_of_all_who_share),
 		T(test_a_party_is_not_held_up_by_its_own_wait),
 		T(test_constraints_are_counted_apart),
+		T(test_a_lock_keeps_its_first_label_of_its_own_table),
 		T(test_random_steps_agree_with_a_model),
 		cmocka_unit_test(test_out_of_memory_leaves_no_trace),
 	};

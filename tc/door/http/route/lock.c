@@ -1,5 +1,6 @@
 #include "tc/door/http/routes.h"
 
+#include "base/bytes.h"
 #include "base/credential.h"
 #include "base/wire/wait_report.h"
 #include "tc/door/http/body.h"
@@ -34,6 +35,8 @@ struct page {
 	const struct core *core;
 	const struct question *question;
 	struct buf text; /* the key at hand */
+	struct buf folded,
+		wanted; /* that key and the filter's, by fold_key() */
 	size_t given, seen;
 	uint64_t gtx, branch; /* looked at last */
 	const struct door_port *port;
@@ -114,6 +117,15 @@ static void put_lock(struct page *page, const struct lock_view *lock)
 	json_end(j);
 }
 
+/* Keeps what a filter compares: no blanks, case, quotes or escapes. */
+static void fold_key(struct buf *out, struct bytes text)
+{
+	buf_clear(out);
+	for (size_t i = 0; i < text.len; i++)
+		if (!strchr(" \t\r\n'\"\\", text.data[i]))
+			buf_put_u8(out, ascii_lower(text.data[i]));
+}
+
 static bool each_lock(void *ctx, struct lock_view lock)
 {
 	struct page *page = ctx;
@@ -129,9 +141,12 @@ static bool each_lock(void *ctx, struct lock_view lock)
 	page->branch = lock.branch;
 	buf_clear(&page->text);
 	view_lock_key(&page->text, lock.key);
-	if (buf_error(&page->text) != OK)
+	if (page->wanted.len > 0)
+		fold_key(&page->folded, buf_bytes(&page->text));
+	if (buf_error(&page->text) != OK || buf_error(&page->folded) != OK ||
+	    buf_error(&page->wanted) != OK)
 		page->json->out->error = E_NOMEM;
-	if (!query_contains(buf_bytes(&page->text), page->question->key))
+	if (!query_contains(buf_bytes(&page->folded), buf_bytes(&page->wanted)))
 		return true;
 	put_lock(page, &lock);
 	page->given++;
@@ -174,6 +189,9 @@ enum http_verdict http_locks(const struct http_api *api, struct http_call *call,
 	j = http_answer_json(answer, 200);
 	page.json = &j;
 	buf_init(&page.text, &call->arena->as_mem);
+	buf_init(&page.folded, &call->arena->as_mem);
+	buf_init(&page.wanted, &call->arena->as_mem);
+	fold_key(&page.wanted, q.key);
 	json_object(&j, NULL);
 	json_array(&j, "locks");
 	(void)core_locks(port->core(port->ctx), &q.filter,

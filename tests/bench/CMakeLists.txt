@@ -22,6 +22,10 @@ add_executable(bench_bulk bulk_bench.c)
 target_link_libraries(bench_bulk PRIVATE fakes live_servers ${TREATY_ALL}
                                          PkgConfig::CMOCKA)
 
+add_executable(bench_bypass bypass_bench.c)
+target_link_libraries(bench_bypass PRIVATE fakes live_servers ${TREATY_ALL}
+                                           PkgConfig::CMOCKA)
+
 add_executable(bench_caller caller_bench.c)
 target_link_libraries(bench_caller PRIVATE fakes ${TREATY_ALL})
 
@@ -37,5 +41,5 @@ target_link_libraries(bench_relay PRIVATE fakes live_servers ${TREATY_ALL}
                                           PkgConfig::CMOCKA)
 
 add_custom_target(bench DEPENDS treatyd treaty_cli treaty-proxy bare distance transfer_load bench_at bench_rows
-                                bench_bulk bench_caller bench_saga bench_relay archive_fill)
+                                bench_bulk bench_bypass bench_caller bench_saga bench_relay archive_fill)
 add_dependencies(bench extension)

@@ -15,6 +15,7 @@
  * Pure. One owner at a time.
  */
 
+#include "tc/auth/audit_limit.h"
 #include "tc/auth/book.h"
 #include "tc/auth/login.h"
 #include "tc/auth/throttle.h"
@@ -43,9 +44,7 @@ struct auth {
 		uint8_t hash[SECRET_LEN];
 	} seen[AUTH_SEEN];
 	uint64_t mark_keys[4];
-	/* How many logins failed in this minute; of the http door. */
-	uint64_t failed_minute;
-	unsigned failed;
+	struct audit_limit audit_limit; /* of the http door */
 	/* For stored sessions: a hash of the OIDC settings, and the store's epoch. While the rows
 	 * are loaded, .epoch is the oldest one among them. */
 	uint8_t oidc_policy[SECRET_LEN];

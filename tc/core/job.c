@@ -152,8 +152,7 @@ static uint64_t patience(const struct core *c, const struct job *j)
 	return j->timeout_ms ? j->timeout_ms : c->config.command_timeout_ms;
 }
 
-static void stage_command(struct core *c, const struct job *j,
-			  const struct peer *to)
+static void stage_command(struct core *c, struct job *j, const struct peer *to)
 {
 	struct command command = {
 		.peer = to->id,
@@ -171,6 +170,9 @@ static void stage_command(struct core *c, const struct job *j,
 		command.trace = *g->trace;
 	hooks_of(c, j)->command(c, j, &command);
 	fx_add(&c->fx, FX_COMMAND)->command = command;
+	/* An AT rollback that finds dirty rows is no fault of the agent. */
+	j->undoes = command.compensation || (command.type == COMMAND_ROLLBACK &&
+					     command.mode != MODE_AT);
 }
 
 int unit_send(struct core *c)
@@ -231,10 +233,26 @@ static int copy_error(const struct core *c, struct bytes *out,
 	return model_dup(out, c->mem, model_cut(error, c->config.text_max));
 }
 
+/* The transaction whose compensation this answers; 0 if it is another command, or late. */
+static uint64_t undone_gtx(const struct core *c, const struct peer *p,
+			   const struct branch_done *done)
+{
+	if (!p || done->type == COMMAND_COMMIT)
+		return 0;
+	LIST_EACH(node, &p->flight) {
+		const struct job *j = CONTAINER_OF(node, struct job, at);
+
+		if (j->command == done->command)
+			return j->undoes ? hooks_of(c, j)->gtx(j) : 0;
+	}
+	return 0;
+}
+
 int handle_done(struct core *c, const struct branch_done *done)
 {
 	struct peer *p = peers_find(&c->peers, done->peer);
-	bool failed = health_failed(done);
+	const uint64_t undone = undone_gtx(c, p, done);
+	bool failed = health_failed(done, undone != 0);
 	struct bytes error = { 0 };
 	int rc = OK;
 
@@ -250,6 +268,8 @@ int handle_done(struct core *c, const struct branch_done *done)
 		health_did_not(&p->health, c->mem, c->wall_ms, error);
 	else
 		health_did(&p->health, c->wall_ms);
+	if (undone)
+		health_undid(&p->health, c->wall_ms, undone, failed);
 	peers_trust(&c->peers, p); /* it does answer */
 	return OK;
 }

@@ -81,6 +81,7 @@ struct job {
 	uint32_t failures;   /* attempts that count as failed */
 	uint32_t busy;       /* answers "in progress" one after another */
 	bool stopped;        /* it gets no command any more */
+	bool undoes; /* its last command was a compensation or rollback */
 	struct promise held; /* .seq: of the row that must be durable first */
 };
 

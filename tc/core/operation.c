@@ -6,6 +6,7 @@
 #include "tc/core/database_waits.h"
 #include "tc/core/hold.h"
 #include "tc/core/model.h"
+#include "tc/core/operate/audit.h"
 #include "tc/core/parts/sentence.h"
 #include "tc/core/request.h"
 #include "tc/core/rows.h"
@@ -80,44 +81,6 @@ bool is_operated(const struct request *rq)
 	default:
 		return operators_only(rq->type);
 	}
-}
-
-static const char *action_name(enum request_type type)
-{
-	static const char *const names[RQ_TYPES] = {
-		[RQ_COMMIT] = "commit",
-		[RQ_ROLLBACK] = "rollback",
-		[RQ_CANCEL] = "cancel",
-		[RQ_REPORT] = "report",
-		[RQ_RETRY] = "retry",
-		[RQ_RESOLVE] = "resolve",
-		[RQ_MACHINE_PUT] = "machine_put",
-		[RQ_MACHINE_DROP] = "machine_drop",
-		[RQ_SUBSCRIBE] = "subscribe",
-		[RQ_UNSUBSCRIBE] = "unsubscribe",
-		[RQ_STOP] = "stop",
-		[RQ_RESUME] = "resume",
-		[RQ_GIVE_UP] = "give_up",
-		[RQ_DELETE] = "delete",
-		[RQ_RELEASE] = "release",
-		[RQ_END_HOLD] = "hold_release",
-	};
-
-	return names[type];
-}
-
-/* "saga_forward": which move it is matters. */
-static struct bytes action_of(const struct request *rq)
-{
-	static const char *const moves[] = { "saga_forward", "saga_compensate",
-					     "saga_skip", "saga_complete",
-					     "saga_refuse" };
-
-	if (rq->type != RQ_SAGA_MOVE)
-		return bytes_of(action_name(rq->type));
-	if ((int)rq->move < MOVE_FORWARD || rq->move > MOVE_REFUSE)
-		return BYTES("saga_move");
-	return bytes_of(moves[rq->move]);
 }
 
 /* Of a commit, rollback or retry .text is the reason, too, and older. */
@@ -412,24 +375,7 @@ static int end_dry(struct core *c, struct operation *op, const struct answer *a,
 static void put_audit(struct core *c, const struct request *rq,
 		      const struct answer *a)
 {
-	struct bytes xid = { 0 }, reason = fx_copy(&c->fx, reason_of(rq));
-	struct bytes actor = fx_copy(&c->fx, author_of(rq));
-	struct effect *e;
-
-	if (a->gtx)
-		xid = fx_xid(&c->fx, c->config.coordinator, a->gtx);
-	e = fx_add(&c->fx, FX_AUDIT);
-	e->forced = true;
-	e->audit = (struct audit){
-		.wall_ms = c->wall_ms,
-		.actor = actor,
-		.action = action_of(rq),
-		.xid = xid,
-		.branch = rq->branch,
-		.reason = reason,
-		.detail = a->change,
-		.err = a->err,
-	};
+	audit_stage(c, rq, a, author_of(rq), reason_of(rq));
 }
 
 int operation_note(struct core *c, struct answer *a, uint64_t *rests_on)

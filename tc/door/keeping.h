@@ -12,6 +12,8 @@
  *    Who asked for it hears of it when that is durable: door_kept().
  *  - E_CLOSED: as port->keep() says, or the store has not answered for seconds.
  *  - The audit's .wall_ms is filled in here; what is empty in it stays so.
+ *  - Its .detail, a JSON object or empty, gains the members "before" and "after": what the
+ *    entry permitted and permits.
  */
 
 #include "tc/door/door.h"
@@ -27,6 +29,9 @@ MUST_CHECK int keep_drop(const struct door_port *port, enum book_kind kind,
 /* Only the line. OK or E_CLOSED. */
 MUST_CHECK int keep_audit(const struct door_port *port,
 			  const struct audit *audit);
+
+/* The member "scopes" of a token. */
+void keep_put_scopes(struct json *j, unsigned scopes);
 
 /* Which kind of entry the rows of this table are; E_NOTFOUND: none. */
 MUST_CHECK int keep_kind(enum row_table table, enum book_kind *kind);

@@ -1,5 +1,7 @@
 #include "tc/store/query.h"
 
+#include "base/xid.h"
+#include "tc/core/parts/document.h"
 #include "tc/core/parts/match.h"
 #include "tc/core/parts/summary.h"
 
@@ -16,12 +18,28 @@ static bool is_actor(struct bytes actor, struct bytes wanted)
 			   wanted);
 }
 
-static bool is_xid(struct bytes xid, struct bytes wanted)
+/* By its xid, the last digits of that, or its business key; a job by the key in its filter. */
+static bool is_about(const struct audit *a, struct bytes wanted,
+		     struct buf *room)
 {
-	size_t at = xid.len - wanted.len;
+	struct bytes coordinator, key;
+	uint64_t number;
 
-	return xid.len >= wanted.len && (at == 0 || xid.data[at - 1] == ':') &&
-	       memcmp(xid.data + at, wanted.data, wanted.len) == 0;
+	if (match_equal(a->xid, wanted) ||
+	    (xid_parse(a->xid, &coordinator, &number) == OK &&
+	     match_digits(number, wanted)))
+		return true;
+	if (!match_contains(a->detail, BYTES("\"business_key\"")))
+		return false;
+	key = json_member_of(a->xid.len > 0
+				     ? a->detail
+				     : json_member_of(a->detail, "filter"),
+			     "business_key");
+	if (json_type(key) != JSON_TEXT)
+		return false;
+	room->len = 0; /* an error stays */
+	json_get_text(room, key);
+	return match_ends(buf_bytes(room), wanted);
 }
 
 static bool concerns_transactions(const struct audit *a)
@@ -31,21 +49,22 @@ static bool concerns_transactions(const struct audit *a)
 	       bytes_equal(a->action, BYTES("hold_release"));
 }
 
-static bool audit_passes(const struct audit_filter *f, const struct audit *a)
+static bool audit_passes(const struct audit_filter *f, const struct audit *a,
+			 struct buf *room)
 {
 	return a->wall_ms >= f->since_wall_ms &&
 	       (!f->transactions_only || concerns_transactions(a)) &&
 	       (f->until_wall_ms == 0 || a->wall_ms < f->until_wall_ms) &&
 	       (f->actor.len == 0 || is_actor(a->actor, f->actor)) &&
 	       (f->action.len == 0 || match_equal(a->action, f->action)) &&
-	       (f->xid.len == 0 || is_xid(a->xid, f->xid));
+	       (f->xid.len == 0 || is_about(a, f->xid, room));
 }
 
 bool query_passes(const struct store_query *q, const struct effect *fx,
 		  struct buf *room)
 {
 	return q->kind == QUERY_AUDITS
-		       ? audit_passes(&q->audit_filter, &fx->audit)
+		       ? audit_passes(&q->audit_filter, &fx->audit, room)
 		       : summary_matches(&q->filter, &fx->archive, room);
 }
 
@@ -54,9 +73,9 @@ bool query_passes(const struct store_query *q, const struct effect *fx,
 		&(q)->filter.text, &(q)->filter.name,                          \
 			&(q)->filter.application, &(q)->filter.business_key,   \
 			&(q)->filter.key_end, &(q)->filter.digits,             \
-			&(q)->filter.resource, &(q)->filter.error,             \
-			&(q)->audit_filter.actor, &(q)->audit_filter.action,   \
-			&(q)->audit_filter.xid                                 \
+			&(q)->filter.resource, &(q)->filter.resource_ids,      \
+			&(q)->filter.error, &(q)->audit_filter.actor,          \
+			&(q)->audit_filter.action, &(q)->audit_filter.xid      \
 	}
 
 bool query_equal(const struct store_query *a, const struct store_query *b)
@@ -70,8 +89,9 @@ bool query_equal(const struct store_query *a, const struct store_query *b)
 			return false;
 	return a->kind == b->kind && a->number == b->number &&
 	       a->limit == b->limit && a->is_search == b->is_search &&
-	       f->status == g->status && f->kinds == g->kinds &&
-	       f->modes == g->modes && f->verbatim == g->verbatim &&
+	       f->status == g->status && f->or_timeout == g->or_timeout &&
+	       f->kinds == g->kinds && f->modes == g->modes &&
+	       f->verbatim == g->verbatim &&
 	       f->exact_resource == g->exact_resource &&
 	       f->branch == g->branch && f->numbers_only == g->numbers_only &&
 	       f->age_ms_min == g->age_ms_min &&

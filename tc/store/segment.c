@@ -377,8 +377,12 @@ static size_t describe_entry(struct archive_index *ix, const struct archive *a)
 	buf_put_u64(&ix->shape, 0);
 	put_varint(&ix->shape, a->application.len);
 	(void)put_lower_case(&ix->shape, a->application);
-	while (summary_next_branch(&summary, &modes, &resource))
+	while (summary_next_branch(&summary, &modes, &resource)) {
 		put_string(&ix->shape, resource);
+		resource = summary_database(&summary);
+		if (resource.len > 0)
+			put_string(&ix->shape, resource);
+	}
 	while (summary_next_resource(&summary, &resource))
 		put_string(&ix->shape, resource);
 	errors_at = ix->shape.len;
@@ -573,12 +577,15 @@ static enum shape_verdict judge_shape(const struct gtx_filter *f,
 	int status = read_u8(&r);
 	unsigned kind = read_u8(&r) % 32u;
 	uint64_t modes = read_u64(&r);
-	bool on_resource = f->resource.len == 0;
+	/* The index has no topics. */
+	bool on_resource =
+		f->resource.len == 0 ||
+		((modes & UINT64_C(1) << MODE_MSG) && match_any_subscriber(f));
 
 	*application = read_string(&r);
 	if (r.failed)
 		return SHAPE_UNKNOWN;
-	if ((f->status >= 0 && f->status != status) ||
+	if (!match_status(f, status) ||
 	    (f->kinds && !(f->kinds & 1u << kind)) ||
 	    (f->modes && !(f->modes & modes)) || (f->branch && !modes) ||
 	    !match_contains(shape, f->error) ||

@@ -125,7 +125,8 @@ struct audit_filter {
 	/* In any case. The actor may begin after a blank or colon: "ann" finds "user oidc:ann".
 	 * In the action a hyphen or blank stands for an underscore. */
 	struct bytes actor, action;
-	struct bytes xid; /* or only its number */
+	struct bytes
+		xid; /* or its last digits, a business key, or the last words of that */
 	/* Only actions on transactions: single ones, jobs, and the release of a hold. */
 	bool transactions_only;
 };

@@ -432,9 +432,30 @@ void core_peers(const struct core *c, bool (*each)(void *ctx, struct peer_view),
 		void *ctx)
 {
 	(void)c;
-	for (size_t i = 0; i < world.n_peers; i++)
-		if (!each(ctx, world.peers[i]))
+	for (size_t i = 0; i < world.n_peers; i++) {
+		struct peer_view peer = world.peers[i];
+
+		peer.n_resources = 2; /* see core_peer_resources() */
+		if (!each(ctx, peer))
 			break;
+	}
+}
+
+void core_gone_peers(const struct core *c, uint64_t wall_ms,
+		     bool (*each)(void *ctx, struct peer_view), void *ctx)
+{
+	(void)c;
+	(void)wall_ms;
+	(void)each;
+	(void)ctx;
+}
+
+void core_resources_named(const struct core *c, const struct gtx_filter *filter,
+			  struct buf *ids)
+{
+	(void)c;
+	(void)filter;
+	(void)ids;
 }
 
 void core_resources(const struct core *c, uint64_t now_ms,

@@ -263,6 +263,7 @@ uint64_t core_causes(const struct core *c, uint64_t after, size_t limit,
 struct cause_search {
 	uint64_t id;
 	const struct gtx_filter *filter; /* by its .resource; NULL: by .id */
+	const struct peers *peers;
 	bool found;
 };
 
@@ -270,9 +271,13 @@ static void match_cause(void *ctx, const struct cause_view *v)
 {
 	struct cause_search *search = ctx;
 
-	search->found |= search->filter
-				 ? match_resource(search->filter, v->resource)
-				 : v->id == search->id;
+	search->found |=
+		search->filter
+			? match_resource(search->filter, v->resource) ||
+				  match_resource(search->filter,
+						 peers_database(search->peers,
+								v->resource))
+			: v->id == search->id;
 }
 
 static bool find_cause(const struct core *c, const struct gtx *g,
@@ -297,5 +302,7 @@ bool cause_applies(const struct core *c, const struct gtx *g, uint64_t id,
 bool cause_names_resource(const struct core *c, const struct gtx *g,
 			  const struct gtx_filter *f, uint64_t now_ms)
 {
-	return find_cause(c, g, (struct cause_search){ .filter = f }, now_ms);
+	return find_cause(
+		c, g, (struct cause_search){ .filter = f, .peers = &c->peers },
+		now_ms);
 }

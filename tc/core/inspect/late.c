@@ -167,6 +167,25 @@ static struct resource *next_resource(const struct core *c, struct resource *r)
 	return n ? CONTAINER_OF(n, struct resource, by_name) : NULL;
 }
 
+static void note_absent_agent(struct resource_view *v, const struct resource *r,
+			      uint64_t wall_ms)
+{
+	if (peer_left_lately(r->last_agent, wall_ms)) {
+		v->lacks_agent = true;
+		v->application = r->last_agent->application;
+		v->gone_wall_ms = r->last_agent->gone_wall_ms;
+	}
+	LIST_EACH(node, &r->lanes) {
+		const struct lane *lane =
+			CONTAINER_OF(node, struct lane, of_resource);
+
+		if (!v->lacks_agent && lane_lacks_agent(lane)) {
+			v->lacks_agent = true;
+			v->application = lane->application;
+		}
+	}
+}
+
 void core_resources(const struct core *c, uint64_t now_ms,
 		    bool (*each)(void *ctx, struct resource_view), void *ctx)
 {
@@ -180,7 +199,7 @@ void core_resources(const struct core *c, uint64_t now_ms,
 			count_gtx(c, c->roll.entries[i].item, wall_ms);
 	for (struct resource *r = next_resource(c, NULL); r;
 	     r = next_resource(c, r)) {
-		const struct resource_view v = {
+		struct resource_view v = {
 			.name = r->name,
 			.database = bytes_of(r->database),
 			.n_waiting = r->tally.n_waiting,
@@ -191,6 +210,7 @@ void core_resources(const struct core *c, uint64_t now_ms,
 			.served = !late_unserved(r),
 		};
 
+		note_absent_agent(&v, r, wall_ms);
 		if (!each(ctx, v))
 			return;
 	}

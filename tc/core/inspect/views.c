@@ -213,6 +213,7 @@ static struct gtx_view view_of(const struct core *c, const struct gtx *g,
 		.next_due_ms = due.in_ms,
 		.next = due.what,
 		.last_error = last_error(g, &f),
+		.rollback_reason = g->rollback_reason,
 		.kind = g->kind,
 		.by_engine = g->hooks->by_engine,
 		.why = why_gtx(g, &f),
@@ -248,10 +249,15 @@ static struct gtx_view view_of(const struct core *c, const struct gtx *g,
 
 static bool on_resource(const struct gtx *g, const struct gtx_filter *f)
 {
-	LIST_EACH(node, &g->branches)
-		if (match_resource(f,
-				   branch_at(node)->job.lane->resource->name))
+	LIST_EACH(node, &g->branches) {
+		const struct branch *b = branch_at(node);
+		const struct delivery *d = b->delivery;
+
+		if (resource_matches(f, b->job.lane->resource) ||
+		    match_resource(f, match_database_of(b->sql)) ||
+		    (d && match_subscriber(f, d->topic, d->subscriber)))
 			return true;
+	}
 	return false;
 }
 
@@ -300,7 +306,7 @@ static bool is_xid_of(const struct core *c, const struct gtx *g,
 	return text.len > c->config.coordinator.len &&
 	       xid_parse(text, &coordinator, &n) == OK &&
 	       n == g->party.number &&
-	       bytes_equal(coordinator, c->config.coordinator);
+	       match_equal(coordinator, c->config.coordinator);
 }
 
 static bool matches_text(const struct core *c, const struct gtx *g,
@@ -336,7 +342,7 @@ static bool matches(const struct core *c, const struct gtx *g,
 {
 	if (f->kinds && !(f->kinds & 1u << g->kind))
 		return false;
-	if (f->status >= 0 && f->status != (int)gtx_shown(g))
+	if (!match_status(f, (int)gtx_shown(g)))
 		return false;
 	if (f->in_doubt && !g->in_doubt)
 		return false;

@@ -1,16 +1,24 @@
 #include "tc/core/parts/health.h"
 
-bool health_failed(const struct branch_done *done)
+bool health_failed(const struct branch_done *done, bool undoes)
 {
 	switch (done->status) {
 	case BRANCH_COMMITTED:
 	case BRANCH_ROLLBACKED:
+		return false;
 	case BRANCH_COMMIT_UNRETRYABLE:
 	case BRANCH_ROLLBACK_UNRETRYABLE:
-		return false;
+		return undoes;
 	default:
 		return !done->in_progress;
 	}
+}
+
+void health_undid(struct health *h, uint64_t wall_ms, uint64_t gtx, bool failed)
+{
+	if (!failed || h->undo_gtx == 0)
+		h->undo_failing_wall_ms = failed ? wall_ms : 0;
+	h->undo_gtx = failed ? gtx : 0;
 }
 
 void health_did(struct health *h, uint64_t wall_ms)

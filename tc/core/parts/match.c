@@ -2,6 +2,7 @@
 
 #include "base/bytes.h"
 #include "base/credential.h"
+#include "base/status.h"
 
 static bool same_folded(const uint8_t *a, const uint8_t *b, size_t len)
 {
@@ -75,7 +76,28 @@ bool match_digits(uint64_t number, struct bytes digits)
 	return ends_in_digits(number, digits, false);
 }
 
+struct bytes match_typed(struct bytes text)
+{
+	struct bytes digits = text;
+
+	if (!bytes_has_prefix(text, BYTES("…")) &&
+	    !bytes_has_prefix(text, BYTES("...")))
+		return text;
+	digits.data += 3; /* the length of both */
+	digits.len -= 3;
+	for (size_t i = 0; i < digits.len; i++)
+		if (word_class_of(digits.data[i]) != WORD_DIGIT)
+			return text;
+	return digits.len > 0 ? digits : text;
+}
+
 /* ---- a filter ---- */
+
+bool match_status(const struct gtx_filter *f, int status)
+{
+	return f->status < 0 || f->status == status ||
+	       (f->or_timeout && status == GTX_TIMEOUT_ROLLBACKED);
+}
 
 static bool passes_name(const struct gtx_filter *f, struct bytes text,
 			struct bytes wanted)
@@ -134,10 +156,9 @@ static bool equal_once_masked(struct bytes name, struct bytes wanted,
 	}
 }
 
-bool match_resource(const struct gtx_filter *f, struct bytes resource)
+static bool names_resource(const struct gtx_filter *f, struct bytes resource,
+			   struct bytes wanted)
 {
-	struct bytes wanted = f->resource;
-
 	if (bytes_equal(resource, wanted))
 		return true;
 	if (f->verbatim)
@@ -148,6 +169,64 @@ bool match_resource(const struct gtx_filter *f, struct bytes resource)
 	wanted = without_last_slashes(wanted);
 	return bytes_equal(resource, wanted) ||
 	       equal_once_masked(resource, wanted, f->exact_resource);
+}
+
+/* Where `part` first occurs; text.len if it does not. */
+static size_t offset_of(struct bytes text, struct bytes part)
+{
+	for (size_t at = 0; at + part.len <= text.len; at++)
+		if (memcmp(text.data + at, part.data, part.len) == 0)
+			return at;
+	return text.len;
+}
+
+bool match_resource(const struct gtx_filter *f, struct bytes resource)
+{
+	struct bytes wanted = f->resource, ids = f->resource_ids;
+
+	if (resource.len == 0)
+		return false;
+	while (ids.len > 0) {
+		const struct bytes id = bytes_of((const char *)ids.data);
+
+		if (bytes_equal(id, resource))
+			return true;
+		ids.data += id.len + 1;
+		ids.len -= id.len + 1;
+	}
+	if (names_resource(f, resource, wanted))
+		return true;
+	if (f->verbatim || wanted.len == 0 ||
+	    wanted.data[wanted.len - 1] != ')')
+		return false;
+	wanted.len = offset_of(wanted, BYTES(" ("));
+	return names_resource(f, resource, wanted);
+}
+
+struct bytes match_database_of(struct bytes sql)
+{
+	const size_t len = offset_of(sql, BYTES("\t"));
+
+	return (struct bytes){ sql.data, len < sql.len ? len : 0 };
+}
+
+#define ARROW BYTES(" → ")
+
+bool match_any_subscriber(const struct gtx_filter *f)
+{
+	return offset_of(f->resource, ARROW) < f->resource.len;
+}
+
+bool match_subscriber(const struct gtx_filter *f, struct bytes topic,
+		      struct bytes subscriber)
+{
+	const struct bytes wanted = f->resource;
+	const size_t at = topic.len + ARROW.len;
+
+	return topic.len > 0 && wanted.len == at + subscriber.len &&
+	       same_folded(wanted.data, topic.data, topic.len) &&
+	       same_folded(wanted.data + topic.len, ARROW.data, ARROW.len) &&
+	       same_folded(wanted.data + at, subscriber.data, subscriber.len);
 }
 
 bool match_error(const struct gtx_filter *f, struct bytes error)

@@ -22,12 +22,14 @@ struct peer_link {
 
 #define LINK_OF_PEER(node)     CONTAINER_OF(node, struct peer_link, of_peer)
 #define LINK_OF_RESOURCE(node) CONTAINER_OF(node, struct peer_link, of_resource)
+#define GONE_OF(node)          CONTAINER_OF(node, struct peer, of_gone)
 #define LANE_OF(node)          CONTAINER_OF(node, struct lane, of_resource)
 
 int peers_init(struct peers *ps, const struct mem *mem, uint64_t seed)
 {
 	*ps = (struct peers){ .mem = mem, .seed = seed };
 	list_init(&ps->ready);
+	list_init(&ps->gone);
 	if (map_init(&ps->by_id, mem) == OK &&
 	    map_init(&ps->by_instance, mem) == OK &&
 	    map_init(&ps->resources, mem) == OK)
@@ -35,6 +37,8 @@ int peers_init(struct peers *ps, const struct mem *mem, uint64_t seed)
 	peers_fini(ps);
 	return E_NOMEM;
 }
+
+static void forget_gone(struct peers *ps, struct peer *p);
 
 void peers_fini(struct peers *ps)
 {
@@ -44,6 +48,8 @@ void peers_fini(struct peers *ps)
 		return;
 	while ((n = map_next(&ps->by_id, NULL)))
 		peers_gone(ps, CONTAINER_OF(n, struct peer, by_id));
+	LIST_EACH(node, &ps->gone)
+		forget_gone(ps, GONE_OF(node));
 	REQUIRE(ps->resources.count == 0);
 	map_fini(&ps->by_id);
 	map_fini(&ps->by_instance);
@@ -79,8 +85,7 @@ static struct resource *resource_find(const struct peers *ps, struct bytes name,
 
 void resource_note_database(struct resource *r, struct bytes sql)
 {
-	const uint8_t *tab = sql.len ? memchr(sql.data, '\t', sql.len) : NULL;
-	const size_t len = tab ? (size_t)(tab - sql.data) : 0;
+	const size_t len = match_database_of(sql).len;
 
 	if (len == 0 || len >= sizeof r->database)
 		return;
@@ -95,7 +100,16 @@ struct bytes resource_label(const struct resource *r)
 
 bool peers_know(const struct peers *ps, struct bytes resource)
 {
-	return resource_find(ps, resource, hash_bytes(ps->seed, resource));
+	const struct resource *r =
+		resource_find(ps, resource, hash_bytes(ps->seed, resource));
+
+	return r && !(list_empty(&r->links) && list_empty(&r->lanes));
+}
+
+bool resource_matches(const struct gtx_filter *f, const struct resource *r)
+{
+	return match_resource(f, r->name) ||
+	       match_resource(f, bytes_of(r->database));
 }
 
 struct bytes peers_database(const struct peers *ps, struct bytes resource)
@@ -503,18 +517,16 @@ static void adjust_own(struct resource *r, struct bytes application, bool add)
 	}
 }
 
-static void unlink_all(struct peers *ps, struct peer *p)
+/* Its resources no longer know the peer, but it still holds them. */
+static void withdraw(struct peers *ps, struct peer *p)
 {
 	LIST_EACH(node, &p->links) {
 		struct peer_link *link = LINK_OF_PEER(node);
-		struct resource *r = link->resource;
 
-		list_remove(&link->of_peer);
 		list_remove(&link->of_resource);
-		adjust_own(r, p->application, false);
-		wake_lanes_of(ps, r); /* others may have come to serve it */
-		mem_free(ps->mem, link);
-		resource_put(ps, r);
+		adjust_own(link->resource, p->application, false);
+		/* Others may have come to serve it. */
+		wake_lanes_of(ps, link->resource);
 	}
 }
 
@@ -583,6 +595,7 @@ static void link_all(struct peers *ps, struct peer *p, struct list *links)
 			continue;
 		}
 		link->peer = p;
+		r->last_agent = NULL;
 		list_append(&p->links, &link->of_peer);
 		list_append(&r->links, &link->of_resource);
 		adjust_own(r, p->application, true);
@@ -615,6 +628,7 @@ static struct peer *peer_new(struct peers *ps, const struct peer_up *up)
 	list_init(&p->queue);
 	list_init(&p->flight);
 	list_init(&p->ready);
+	list_init(&p->of_gone);
 	list_init(&p->waiters);
 	list_init(&p->wait_reports);
 	return p;
@@ -674,6 +688,36 @@ static void note_databases(struct peers *ps, const struct peer_up *up)
 	}
 }
 
+static void forget_gone(struct peers *ps, struct peer *p)
+{
+	LIST_EACH(node, &p->links) {
+		struct resource *r = LINK_OF_PEER(node)->resource;
+
+		if (r->last_agent == p)
+			r->last_agent = NULL;
+	}
+	list_remove(&p->of_gone);
+	ps->n_gone--;
+	discard_links(ps, &p->links);
+	peer_free(ps, p);
+}
+
+static bool is_last_agent(const struct peer *p)
+{
+	LIST_EACH(node, &p->links)
+		if (LINK_OF_PEER(node)->resource->last_agent == p)
+			return true;
+	return false;
+}
+
+/* Whether `now` is the instance that was `gone`, and leaves none of its resources unserved. */
+static bool has_returned(const struct peer *gone, const struct peer *now)
+{
+	return bytes_equal(gone->instance, now->instance) &&
+	       bytes_equal(gone->application, now->application) &&
+	       !is_last_agent(gone);
+}
+
 int peers_up(struct peers *ps, const struct peer_up *up, struct peer **out)
 {
 	struct peer *p = peers_find(ps, up->peer);
@@ -686,7 +730,8 @@ int peers_up(struct peers *ps, const struct peer_up *up, struct peer **out)
 	if (stage_links(ps, up, &links) != OK)
 		return E_NOMEM;
 	if (p) {
-		unlink_all(ps, p);
+		withdraw(ps, p);
+		discard_links(ps, &p->links);
 		p->suspect = false;
 	} else {
 		p = peer_new(ps, up);
@@ -698,22 +743,69 @@ int peers_up(struct peers *ps, const struct peer_up *up, struct peer **out)
 	}
 	link_all(ps, p, &links);
 	note_databases(ps, up);
+	LIST_EACH(node, &ps->gone)
+		if (has_returned(GONE_OF(node), p))
+			forget_gone(ps, GONE_OF(node));
 	*out = p;
 	return OK;
 }
 
-void peers_gone(struct peers *ps, struct peer *p)
+static void remove_peer(struct peers *ps, struct peer *p)
 {
 	REQUIRE(list_empty(&p->queue) && list_empty(&p->flight) &&
 		list_empty(&p->waiters));
-	unlink_all(ps, p);
+	withdraw(ps, p);
 	list_remove(&p->ready);
 	map_remove(&ps->by_id, &p->by_id);
 	if (!peer_is_url(p->id)) {
 		map_remove(&ps->by_instance, &p->by_instance);
 		ps->n_agents--;
 	}
+}
+
+void peers_gone(struct peers *ps, struct peer *p)
+{
+	remove_peer(ps, p);
+	discard_links(ps, &p->links);
 	peer_free(ps, p);
+}
+
+bool peer_left_lately(const struct peer *p, uint64_t wall_ms)
+{
+	return p && wall_ms < p->gone_wall_ms + PEERS_GONE_MS;
+}
+
+void peers_left(struct peers *ps, struct peer *p, uint64_t wall_ms)
+{
+	remove_peer(ps, p);
+	p->gone_wall_ms = wall_ms;
+	list_append(&ps->gone, &p->of_gone);
+	ps->n_gone++;
+	LIST_EACH(node, &p->links) {
+		struct resource *r = LINK_OF_PEER(node)->resource;
+
+		if (list_empty(&r->links))
+			r->last_agent = p;
+	}
+	/* An agent may reconnect before its old connection is known to be dead. */
+	for (struct map_node *n = map_find(&ps->by_instance,
+					   hash_bytes(ps->seed, p->instance));
+	     n; n = map_find_next(n)) {
+		if (has_returned(p,
+				 CONTAINER_OF(n, struct peer, by_instance))) {
+			forget_gone(ps, p);
+			return;
+		}
+	}
+	LIST_EACH(node, &ps->gone) {
+		struct peer *old = GONE_OF(node);
+
+		if (ps->n_gone > PEERS_GONE_MAX &&
+		    (!is_last_agent(old) || !peer_left_lately(old, wall_ms)))
+			forget_gone(ps, old);
+	}
+	if (ps->n_gone > PEERS_GONE_MAX)
+		forget_gone(ps, GONE_OF(list_first(&ps->gone)));
 }
 
 /* ---- invariants ---- */

@@ -21,6 +21,9 @@
  *    their application is.
  *  - A lane without an application and with .at is for whoever has the
  *    resource.
+ *  - An agent that has gone is remembered with its resources, for people. It takes
+ *    nothing. Of more than PEERS_GONE_MAX the oldest is forgotten, but last of all
+ *    the last agent of a resource.
  *  - Each call costs what is near it: the resources of one peer, the peers of
  *    one resource; never all that waits.
  *
@@ -31,6 +34,10 @@
 #include "base/map.h"
 #include "tc/core/core.h"
 #include "tc/core/parts/health.h"
+#include "tc/core/parts/match.h"
+
+#define PEERS_GONE_MAX 100
+#define PEERS_GONE_MS  (UINT64_C(24) * 3600 * 1000) /* how long one is shown */
 
 /* Of core_resources(): scratch that each call makes anew. */
 struct tally {
@@ -47,6 +54,8 @@ struct resource {
 	struct list links;
 	struct list lanes;
 	struct peer *called; /* an origin's own peer, else NULL */
+	struct peer
+		*last_agent; /* it has gone, and no other has come; or NULL */
 	struct tally tally;  /* scratch of the caller */
 	char database[SQL_SUMMARY_NAME_MAX + 1]; /* for display only */
 };
@@ -73,6 +82,8 @@ struct peer {
 	size_t n_in_flight;
 	bool suspect;
 	struct health health;
+	uint64_t gone_wall_ms;
+	struct list of_gone;
 	struct list ready;   /* on peers.ready: may have work and a place */
 	struct list waiters; /* of the caller: lock requests of this peer */
 	struct list wait_reports; /* likewise; deadlock.h */
@@ -91,6 +102,8 @@ struct peers {
 	struct map resources;
 	struct lane *recent; /* asked for last; mostly the next one, too */
 	struct list ready;
+	struct list gone; /* newest last */
+	size_t n_gone;
 };
 
 MUST_CHECK int peers_init(struct peers *ps, const struct mem *mem,
@@ -112,6 +125,8 @@ bool peers_know(const struct peers *ps, struct bytes resource);
 void resource_note_database(struct resource *r, struct bytes sql);
 /* For people: its database's host and name if they are known, else its id. */
 struct bytes resource_label(const struct resource *r);
+/* Whether the filter's .resource is its id or that name. */
+bool resource_matches(const struct gtx_filter *f, const struct resource *r);
 /* That field; empty if it or the resource is unknown. */
 struct bytes peers_database(const struct peers *ps, struct bytes resource);
 
@@ -121,6 +136,10 @@ MUST_CHECK int peers_up(struct peers *ps, const struct peer_up *up,
 			struct peer **out);
 /* Its queue, flight and waiters must be empty. */
 void peers_gone(struct peers *ps, struct peer *p);
+/* The same for an agent that people should still see. Allocates nothing. */
+void peers_left(struct peers *ps, struct peer *p, uint64_t wall_ms);
+/* Whether it left recently enough to be shown. `p` may be NULL. */
+bool peer_left_lately(const struct peer *p, uint64_t wall_ms);
 
 /* The lane for this; lane_put() gives it back. OK or E_NOMEM. */
 MUST_CHECK int lane_get(struct lane **out, struct peers *ps,

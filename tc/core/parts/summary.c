@@ -14,7 +14,7 @@ static const char *const members[] = { [BRANCHES] = "branches",
 				       [ERRORS] = "last_error",
 				       "rollback_reason",
 				       "skipped_count" };
-enum { ID, MODE, STATUS, RESOURCE };
+enum { ID, MODE, STATUS, RESOURCE, TOPIC = 6, SUBSCRIBER, SQL = 9 };
 static const char *const of_branch[] = {
 	[ID] = "id", [MODE] = "mode", [STATUS] = "status",
 	"resource",  "application",   "attempts",
@@ -144,7 +144,7 @@ struct bytes summary_read(struct summary_reader *r, struct bytes summary,
 bool summary_next_branch(struct summary_reader *r, uint64_t *modes,
 			 struct bytes *resource)
 {
-	struct bytes none, branch, values[RESOURCE + 1];
+	struct bytes none, branch, values[SQL + 1];
 	uint64_t mode = 0;
 
 	if (!json_walk(&r->branches, &none, &branch))
@@ -161,8 +161,41 @@ bool summary_next_branch(struct summary_reader *r, uint64_t *modes,
 		*modes |= UINT64_C(1) << mode;
 	r->id = values[ID];
 	r->status = values[STATUS];
+	r->topic = values[TOPIC];
+	r->subscriber = values[SUBSCRIBER];
+	r->sql = values[SQL];
 	*resource = unquoted(values[RESOURCE], r->room);
 	return true;
+}
+
+struct bytes summary_database(struct summary_reader *r)
+{
+	const uint8_t *escape = memchr(r->sql.data, '\\', r->sql.len);
+
+	/* The first escape is nearly always the tab after the name, so nothing needs decoding. */
+	if (escape && escape[1] == 't')
+		return (struct bytes){ r->sql.data + 1,
+				       (size_t)(escape - r->sql.data - 1) };
+	return match_database_of(unquoted(r->sql, r->room));
+}
+
+static bool is_to_subscriber(const struct gtx_filter *f,
+			     struct summary_reader *r)
+{
+	struct buf *room = r->room;
+	size_t topic_len;
+
+	if (json_type(r->topic) != JSON_TEXT ||
+	    json_type(r->subscriber) != JSON_TEXT || !match_any_subscriber(f))
+		return false;
+	room->len = 0; /* an error stays */
+	json_get_text(room, r->topic);
+	topic_len = room->len;
+	json_get_text(room, r->subscriber);
+	return topic_len > 0 &&
+	       match_subscriber(f, (struct bytes){ room->data, topic_len },
+				(struct bytes){ room->data + topic_len,
+						room->len - topic_len });
 }
 
 bool summary_next_resource(struct summary_reader *r, struct bytes *resource)
@@ -212,7 +245,7 @@ bool summary_matches(const struct gtx_filter *f, const struct archive *gtx,
 	struct match_subject subject;
 	struct bytes resource;
 
-	if ((f->status >= 0 && f->status != (int)gtx->status) ||
+	if (!match_status(f, (int)gtx->status) ||
 	    (f->kinds && !(f->kinds & 1u << gtx->kind % 32u)) ||
 	    age_ms < f->age_ms_min || (f->age_ms_max && age_ms > f->age_ms_max))
 		return false;
@@ -221,7 +254,9 @@ bool summary_matches(const struct gtx_filter *f, const struct archive *gtx,
 		return false;
 	while ((f->modes || !on_resource || !has_branch) &&
 	       summary_next_branch(&reader, &modes, &resource)) {
-		on_resource = on_resource || match_resource(f, resource);
+		on_resource = on_resource || match_resource(f, resource) ||
+			      match_resource(f, summary_database(&reader)) ||
+			      is_to_subscriber(f, &reader);
 		has_branch = has_branch ||
 			     last_branch_id(&reader, gtx->gtx) == f->branch;
 	}

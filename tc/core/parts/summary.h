@@ -36,7 +36,8 @@ struct summary_reader {
 	struct buf *room;
 	struct json_walk branches, resources;
 	struct bytes errors[SUMMARY_ERRORS]; /* JSON */
-	struct bytes id, status; /* of the last branch that was read; JSON */
+	/* Of the last branch that was read; JSON. */
+	struct bytes id, status, topic, subscriber, sql;
 };
 
 /* Returns the business key. A summary that is not JSON has neither key nor branches. */
@@ -45,6 +46,8 @@ struct bytes summary_read(struct summary_reader *r, struct bytes summary,
 /* Sets the mode's bit (1 << enum branch_mode) in *modes. False at the end. */
 bool summary_next_branch(struct summary_reader *r, uint64_t *modes,
 			 struct bytes *resource);
+/* The name of that branch's database; empty if it gave none. */
+struct bytes summary_database(struct summary_reader *r);
 
 /* The resources of a saga's steps. False at the end. */
 bool summary_next_resource(struct summary_reader *r, struct bytes *resource);

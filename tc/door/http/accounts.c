@@ -1,8 +1,10 @@
 #include "tc/door/http/accounts.h"
 
 #include "base/log.h"
+#include "tc/core/parts/document.h"
 #include "tc/door/http/authorize.h"
 #include "tc/door/http/body.h"
+#include "tc/door/http/denied.h"
 #include "tc/door/http/reply.h"
 #include "tc/door/sessions.h"
 
@@ -45,8 +47,21 @@ int account_keep_user(const struct http_api *api, struct http_call *call,
 		      const char *action, struct bytes reason)
 {
 	struct audit audit = account_audit(call, action, r->name, reason);
-	struct buf body;
+	const struct book_entry *old =
+		book_find(api->port->auth->book, BOOK_USER, id);
+	struct buf body, detail;
+	struct json j;
 
+	if (old && strcmp(action, "user_set") == 0 &&
+	    !secret_equal(old->user.password, r->password)) {
+		buf_init(&detail, &call->arena->as_mem);
+		json_reopen(&j, &detail, audit.detail);
+		json_bool(&j, "password_reset", true);
+		json_end(&j);
+		if (buf_error(&detail) != OK)
+			return E_NOMEM;
+		audit.detail = buf_bytes(&detail);
+	}
 	buf_init(&body, &call->arena->as_mem);
 	user_record_put(&body, r);
 	if (buf_error(&body) != OK)
@@ -158,28 +173,22 @@ void account_log_in(const struct http_api *api, struct http_call *call,
 	open_session(api, call, answer);
 }
 
-/* Without this limit, guessing could push everything else out of the audit log. */
-#define FAILED_PER_MINUTE 10
-
 void account_note_failed_login(const struct http_api *api,
 			       struct http_call *call, struct bytes name,
 			       struct bytes reason)
 {
-	const struct door_port *port = api->port;
-	struct audit audit = account_audit(call, "login_failed", name, reason);
-	uint64_t minute = port->now_ms(port->ctx) / 60000;
-	struct auth *a = port->auth;
-
 	LOG_WARN("login failed", LOG_B("user", name),
 		 LOG_B("address", call->address));
-	if (a->failed_minute != minute) {
-		a->failed_minute = minute;
-		a->failed = 0;
-	}
-	audit.err = E_DENIED;
-	if (++a->failed <= FAILED_PER_MINUTE && keep_audit(port, &audit) != OK)
-		LOG_WARN("a failed login is not in the audit log",
-			 LOG_B("user", name));
+	denied_enter(api->port, REFUSAL_LOGIN,
+		     account_audit(call, "login_failed", name, reason));
+}
+
+const char *account_take_reason(void *ctx, struct target_param p)
+{
+	if (!bytes_equal(p.name, BYTES("reason")))
+		return "only reason";
+	*(struct bytes *)ctx = p.value;
+	return p.value.len <= REASON_MAX ? NULL : "at most 1000 bytes";
 }
 
 bool account_is_person(const struct http_call *call, struct http_answer *answer)

@@ -42,10 +42,13 @@ const char *account_cookie(const struct http_api *api, struct http_call *call,
 /* Audits the login of call->actor, opens a session and answers with it. */
 void account_log_in(const struct http_api *api, struct http_call *call,
 		    struct http_answer *answer, struct bytes reason);
-/* Logs a failed login, and audits at most ten a minute. */
+/* Logs a failed login, and audits it as denied.h says. */
 void account_note_failed_login(const struct http_api *api,
 			       struct http_call *call, struct bytes name,
 			       struct bytes reason);
+
+/* A query_take_fn for the optional reason of a DELETE; `ctx` is a struct bytes. */
+const char *account_take_reason(void *ctx, struct target_param p);
 
 /* A user's session, and no token? */
 bool account_is_person(const struct http_call *call,

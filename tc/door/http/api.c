@@ -2,6 +2,7 @@
 
 #include "tc/door/http/authorize.h"
 #include "tc/door/http/base_path.h"
+#include "tc/door/http/denied.h"
 #include "tc/door/http/query.h"
 #include "tc/door/http/refer.h"
 #include "tc/door/http/reply.h"
@@ -317,8 +318,11 @@ bool http_admit(const struct http_api *api, struct http_call *call,
 	if (!door_lead(api->port).ours)
 		return admit_method(call, answer) &&
 		       http_refer(api, call, answer);
-	return admit_method(call, answer) && http_who(api, call, answer) &&
-	       admit_change(call, answer) && admit_query(call, answer);
+	if (admit_method(call, answer) && http_who(api, call, answer) &&
+	    admit_change(call, answer) && admit_query(call, answer))
+		return true;
+	denied_note(api, call, answer);
+	return false;
 }
 
 /* ---- serving ---- */
@@ -353,6 +357,8 @@ enum http_verdict http_handle(const struct http_api *api,
 	/* What changed something waits for the store, which is proof enough. */
 	if (verdict == HTTP_ANSWERED && door_kept(api->port).all == kept)
 		http_doubt(api, call, answer);
+	if (verdict == HTTP_ANSWERED)
+		denied_note(api, call, answer);
 	return verdict;
 }
 

@@ -333,6 +333,18 @@ static void say_watched(struct http_stream *s, const struct http_news *news,
 		say_gone(s, port, out);
 }
 
+static void say_role(struct http_stream *s, struct buf *out)
+{
+	struct json j;
+
+	if (!s->who || s->who->role == s->role)
+		return;
+	s->role = s->who->role;
+	j = open_event(out, "me");
+	json_text(&j, "role", bytes_of(role_name((int)s->role)));
+	close_event(&j);
+}
+
 bool http_stream_say(struct http_stream *s, const struct http_news *news,
 		     const struct door_port *port, struct buf *out)
 {
@@ -343,6 +355,7 @@ bool http_stream_say(struct http_stream *s, const struct http_news *news,
 		buf_put_text(out, RETRY);
 	say_overview(s, news, out);
 	say_watched(s, news, port, out);
+	say_role(s, out);
 	if (out->len == before && now_ms >= s->said_ms + HEARTBEAT_MS)
 		buf_put_text(out, ": still here\n\n");
 	if (out->len > before)
@@ -422,7 +435,9 @@ enum http_verdict http_events(const struct http_api *api,
 	if (!stream)
 		return http_no_memory(answer);
 	*stream = (struct http_stream){ .xid = call->xid,
-					.number = call->number };
+					.number = call->number,
+					.who = &call->actor,
+					.role = call->actor.role };
 	buf_clear(&answer->body);
 	answer->status = 200;
 	answer->type = "text/event-stream";

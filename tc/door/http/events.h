@@ -10,6 +10,7 @@
  *   changed       which pages would now look different
  *   transaction   ?xid=…: where that one is; at first, and on every change
  *   gone          it is not unfinished any more
+ *   me            the user has another role
  *   closing       the coordinator stops
  *
  * Rules
@@ -73,6 +74,9 @@ struct http_stream {
 	uint64_t revision; /* as was said last */
 	uint64_t attempts;
 	uint64_t told; /* serial */
+	const struct actor
+		*who;   /* the call's, which http_may_still() keeps current */
+	enum role role; /* as the client knows it */
 	uint64_t at_stirred;
 	uint64_t looked_ms;
 	uint64_t said_ms;

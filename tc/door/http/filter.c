@@ -14,9 +14,10 @@ struct gtx_filter filter_any(void)
 bool filter_is_any(const struct gtx_filter *f)
 {
 	return f->status < 0 && !f->kinds && !f->modes && !f->hung &&
-	       !f->late && !f->stopped && !f->in_doubt && !f->age_ms_min &&
-	       !f->age_ms_max && !f->since_wall_ms && !f->until_wall_ms &&
-	       !f->incident && !f->branch && f->error.len == 0 &&
+	       !f->late && !f->attention && !f->stopped && !f->in_doubt &&
+	       !f->age_ms_min && !f->age_ms_max && !f->since_wall_ms &&
+	       !f->until_wall_ms && !f->incident && !f->branch &&
+	       f->error.len == 0 &&
 	       f->name.len + f->application.len + f->text.len +
 			       f->resource.len + f->business_key.len +
 			       f->key_end.len + f->digits.len ==
@@ -47,6 +48,16 @@ static bool parse_mode(struct bytes text, uint64_t *modes)
 			return true;
 	}
 	return false;
+}
+
+/* "Rollbacked" is one status, but people's "rolled back" includes timeouts. */
+static bool parse_status(struct bytes text, struct gtx_filter *f)
+{
+	if (!query_status(text, &f->status))
+		return false;
+	f->or_timeout = f->status == GTX_ROLLBACKED &&
+			match_contains(text, BYTES("rolled"));
+	return true;
 }
 
 static bool parse_age(struct bytes text, uint64_t *ms)
@@ -83,12 +94,14 @@ static const char *take_value(struct gtx_filter *f, struct target_param p,
 			       ? NULL
 			       : "AT, TCC, SAGA, XA or MSG";
 	if (bytes_equal(p.name, BYTES("status")))
-		return query_status(p.value, &f->status) ? NULL
-							 : QUERY_STATUS_WANTED;
+		return parse_status(p.value, f) ? NULL : QUERY_STATUS_WANTED;
 	if (bytes_equal(p.name, BYTES("hung")))
 		return http_flag(p.value, &f->hung) ? NULL : QUERY_FLAG_WANTED;
 	if (bytes_equal(p.name, BYTES("late")))
 		return http_flag(p.value, &f->late) ? NULL : QUERY_FLAG_WANTED;
+	if (bytes_equal(p.name, BYTES("attention")))
+		return http_flag(p.value, &f->attention) ? NULL
+							 : QUERY_FLAG_WANTED;
 	if (bytes_equal(p.name, BYTES("stopped")))
 		return http_flag(p.value, &f->stopped) ? NULL
 						       : QUERY_FLAG_WANTED;
@@ -147,6 +160,8 @@ const char *filter_take(struct gtx_filter *f, struct target_param p,
 		trim = texts[i].to == &f->text ||
 		       (!f->verbatim && trimmed.len > 0);
 		*texts[i].to = trim ? trimmed : p.value;
+		if (texts[i].to == &f->text && !f->verbatim)
+			f->text = match_typed(f->text);
 		return NULL;
 	}
 	p.value = trimmed;
@@ -188,10 +203,11 @@ void filter_refuse_finished(struct http_answer *answer, const char *parameter)
 
 const char *filter_only_unfinished(const struct gtx_filter *f)
 {
-	return f->hung       ? "hung"
-	       : f->late     ? "late"
-	       : f->stopped  ? "stopped"
-	       : f->in_doubt ? "in_doubt"
-	       : f->incident ? "incident"
-			     : NULL;
+	return f->hung        ? "hung"
+	       : f->late      ? "late"
+	       : f->attention ? "attention"
+	       : f->stopped   ? "stopped"
+	       : f->in_doubt  ? "in_doubt"
+	       : f->incident  ? "incident"
+			      : NULL;
 }

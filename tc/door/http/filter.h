@@ -13,7 +13,7 @@
 #define FILTER_NAMES                                                           \
 	"status, kind, mode, hung, late, stopped, application, name, text, "   \
 	"business_key, resource, age_ms_min, age_ms_max, min_age, in_doubt, "  \
-	"since, until, incident, error, branch"
+	"since, until, incident, error, branch, attention"
 
 /* Everything. */
 struct gtx_filter filter_any(void);

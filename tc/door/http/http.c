@@ -1,6 +1,7 @@
 #include "tc/door/http/http.h"
 
 #include "base/log.h"
+#include "tc/door/http/denied.h"
 #include "tc/door/http/later.h"
 #include "tc/door/http/server/capacity.h"
 #include "tc/door/http/server/listen.h"
@@ -162,6 +163,7 @@ static bool door_process(void *self, uint64_t now_ms)
 	close_late_conns(d);
 	capacity_evict(d);
 	http_streams_tend(d);
+	denied_report(d->port);
 	run_library(d);
 	d->library_due_ms = UINT64_MAX;
 	if (MHD_get_timeout(d->daemon, &wait_ms) == MHD_YES)
@@ -200,6 +202,8 @@ static uint64_t door_deadline(const void *self)
 		return 0;
 	if (capacity_deadline(d) < due)
 		due = capacity_deadline(d);
+	if (denied_deadline(d->port) < due)
+		due = denied_deadline(d->port);
 	if (d->streams_due_ms < due)
 		due = d->streams_due_ms;
 	return d->library_due_ms < due ? d->library_due_ms : due;
@@ -303,7 +307,8 @@ static bool door_idle(const void *self)
 {
 	const struct http_door *d = self;
 
-	return d->busy == d->waits && list_empty(&d->deferred);
+	return d->busy == d->waits && list_empty(&d->deferred) &&
+	       denied_deadline(d->port) > 0;
 }
 
 static struct door_stats door_stats(const void *self)

@@ -123,6 +123,8 @@ void view_gtx(struct json *j, struct bytes coordinator,
 	put_span(j, "next_due_ms", gtx->next_due_ms);
 	json_text_or_null(j, "next_due", next_name(gtx->next));
 	json_masked_or_null(j, "last_error", gtx->last_error);
+	if (gtx->rollback_reason.len > 0)
+		json_masked(j, "rollback_reason", gtx->rollback_reason);
 	json_text_or_null(j, "why", bytes_of(gtx->why ? gtx->why : ""));
 	json_id(j, "revision", gtx->revision);
 	put_span(j, "late_ms", gtx->late_ms ? gtx->late_ms : UINT64_MAX);

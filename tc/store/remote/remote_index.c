@@ -258,7 +258,6 @@ static int run_statement(struct remote_tables *t, const char *sql,
 	if (p.texts) {
 		remote_args_bytes(&args, p.texts->actor);
 		remote_args_bytes(&args, p.texts->action);
-		remote_args_bytes(&args, p.texts->xid);
 	}
 	if (rc == OK)
 		rc = remote_reader_run(&t->s->reader, "searching the archive",

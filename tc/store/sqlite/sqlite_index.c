@@ -308,7 +308,6 @@ static int page_archived(struct search_tables *base, uint64_t before,
 	" FROM audit WHERE id < ?1 AND wall_ms >= ?3 AND wall_ms < ?4 "        \
 	"AND (?5 = '' OR substr(actor, -length(?5)) = ?5 COLLATE NOCASE) "     \
 	"AND (?6 = '' OR action = ?6 COLLATE NOCASE) "                         \
-	"AND (?7 = '' OR substr(':' || xid, -length(?7) - 1) = ':' || ?7) "    \
 	"ORDER BY id DESC LIMIT ?2"
 
 static int page_audits(struct search_tables *t, const struct audit_filter *f,
@@ -316,7 +315,7 @@ static int page_audits(struct search_tables *t, const struct audit_filter *f,
 {
 	const uint64_t numbers[] = { f->before, f->limit, f->since_wall_ms,
 				     f->until_wall_ms };
-	const struct bytes texts[] = { f->actor, f->action, f->xid };
+	const struct bytes texts[] = { f->actor, f->action };
 	sqlite3_stmt *st = begin_statement(t, FILTERED_AUDITS, numbers,
 					   ARRAY_LEN(numbers));
 	int *code = &tables_of(t)->code;

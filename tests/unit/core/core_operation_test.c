@@ -263,9 +263,10 @@ static void test_topics_and_machines_are_audited_without_a_reason(void **state)
 	assert_int_equal(answer(d, rq)->err, OK);
 	assert_int_equal(core_stats(d->core).subscribers_now, 1);
 	assert_int_equal(d->n_audits, 1);
-	assert_true(bytes_equal(d->audits[0].detail,
-				BYTES("{\"name\":\"paid\",\"subscriber\":"
-				      "\"mail\",\"changes\":[]}")));
+	assert_true(bytes_equal(
+		d->audits[0].detail,
+		BYTES("{\"name\":\"paid\",\"subscriber\":"
+		      "\"mail\",\"changes\":[],\"after\":{\"to\":\"R\"}}")));
 	assert_int_equal(d->audits[0].xid.len, 0);
 }
 

@@ -259,7 +259,7 @@ static void test_a_peer_is_told_with_what_it_does_just_now(void **state)
 	assert_false(peer(d, 1).view.suspect);
 	desk_gone(d, 2);
 	assert_int_equal(peer(d, 1).n, 1);
-	assert_int_equal(core_peer_resources(d->core, 2, see_name, NULL),
+	assert_int_equal(core_peer_resources(d->core, 3, see_name, NULL),
 			 E_NOTFOUND);
 	assert_int_equal(core_peer_resources(d->core, 1, see_name, NULL), OK);
 	assert_seen(" R");

@@ -3,6 +3,7 @@
 
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include <cmocka.h>
@@ -323,6 +324,48 @@ static void test_nothing_waits_that_somebody_may_take(void **state)
 	}
 }
 
+static void test_the_last_agent_of_a_resource_outlasts_the_churn(void **state)
+{
+	struct peer *last, *stays;
+	struct rig r;
+
+	(void)state;
+	rig_start(&r);
+	last = up(&r, 1, "alone");
+	peers_left(&r.ps, last, 1000);
+	assert_false(peers_know(&r.ps, BYTES("alone")));
+	for (uint64_t id = 2; id < 5 * PEERS_GONE_MAX; id++) {
+		peers_left(&r.ps, up(&r, id, id % 2 ? "R" : "S"), 2000);
+		assert_in_range(r.ps.n_gone, 2, PEERS_GONE_MAX);
+	}
+	assert_ptr_equal(list_first(&r.ps.gone), &last->of_gone);
+	assert_true(peer_left_lately(last, 999 + PEERS_GONE_MS));
+	assert_false(peer_left_lately(last, 1000 + PEERS_GONE_MS));
+
+	/* Each is the last agent of its own resource. */
+	for (uint64_t id = 1000; id < 1000 + 2 * PEERS_GONE_MAX; id++) {
+		char name[24];
+
+		(void)snprintf(name, sizeof name, "r%llu",
+			       (unsigned long long)id);
+		peers_left(&r.ps, up(&r, id, name), 3000);
+	}
+	assert_int_equal(r.ps.n_gone, PEERS_GONE_MAX);
+	rig_stop(&r);
+
+	/* It reconnects before its old connection ends. */
+	rig_start(&r);
+	last = up(&r, 2, "R");
+	stays = up(&r, 3, "R");
+	peers_left(&r.ps, last, 1000);
+	assert_int_equal(r.ps.n_gone, 0);
+	peers_left(&r.ps, stays, 1000);
+	assert_int_equal(r.ps.n_gone, 1);
+	(void)up(&r, 4, "R");
+	assert_int_equal(r.ps.n_gone, 0);
+	rig_stop(&r);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -333,6 +376,8 @@ int main(void)
 		cmocka_unit_test(
 			test_who_becomes_suspect_hands_on_what_it_was_woken_for),
 		cmocka_unit_test(test_nothing_waits_that_somebody_may_take),
+		cmocka_unit_test(
+			test_the_last_agent_of_a_resource_outlasts_the_churn),
 	};
 
 	return cmocka_run_group_tests_name("peers", tests, NULL, NULL);

@@ -164,7 +164,7 @@ static void test_the_filter_is_that_of_the_list(void **state)
 	assert_true(world.filter.hung && world.filter.stopped);
 	EXPECT_BYTES(world.filter.application, "a");
 	EXPECT_BYTES(world.filter.name, " n");
-	assert_true(world.filter.verbatim && world.filter.whole_number);
+	assert_true(world.filter.verbatim);
 	EXPECT_BYTES(world.filter.text, "t");
 	EXPECT_BYTES(world.filter.resource, "r");
 	assert_int_equal(world.filter.age_ms_min, 5);

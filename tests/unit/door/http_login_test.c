@@ -1,5 +1,6 @@
 /* Logging in and out, users, tokens: what is asked, kept, told and not told. */
 #include "base/log.h"
+#include "tc/door/http/denied.h"
 #include "tc/door/http/routes.h"
 #include "tests/fakes/http_exchange.h"
 
@@ -297,7 +298,54 @@ static void test_a_flood_of_guesses_does_not_flood_the_audit_log(void **state)
 	assert_int_equal(world.kept, kept + 10);
 	world.now_ms += 60000;
 	assert_int_equal(log_in(NULL, "admin", "x"), 401);
-	assert_int_equal(world.kept, kept + 11);
+	assert_int_equal(world.kept,
+			 kept + 12); /* and the count of the others */
+}
+
+/* A poller with the wrong token, twice a minute for a day, and a viewer in between. */
+static void test_denials_are_bounded_and_all_are_counted(void **state)
+{
+	const size_t polls = 2880;
+	size_t entries = 0, counted = 0;
+	struct session s;
+
+	(void)state;
+	add_user("ann", "viewer");
+	for (size_t i = 0; i < polls + 240; i++) {
+		size_t kept = world.kept;
+		const char *omitted;
+
+		world.now_ms += 30000;
+		denied_report(&world_port);
+		omitted = strstr(world.audit, "\"omitted\":");
+		if (world.kept > kept) {
+			assert_non_null(omitted);
+			counted += strtoul(strchr(omitted, ':') + 1, NULL, 10);
+			entries++;
+		}
+		if (i >= polls)
+			continue;
+		kept = world.kept;
+		begin("GET", "/api/v1/stats", NULL);
+		x.call.authorization = BYTES("Bearer tty_wrong");
+		assert_false(http_admit(&x.api, &x.call, &x.answer));
+		end();
+		entries += world.kept - kept;
+		counted += world.kept - kept;
+		if (i != polls / 2 + 30)
+			continue;
+		assert_int_equal(log_in(&s, "ann", "password of ann"), 200);
+		as = &s;
+		EXPECT(403, "forbidden", "DELETE", "/api/v1/tokens/tty_secret",
+		       NULL);
+		as = NULL;
+		assert_non_null(strstr(
+			world.audit,
+			"user ann|denied||{\"request\":\"DELETE /api/v1/tokens/***\""));
+	}
+	assert_int_equal(counted, polls);
+	assert_in_range(entries, 24 * 10, 320);
+	assert_int_equal(denied_deadline(&world_port), UINT64_MAX);
 }
 
 static void test_without_memory_or_with_a_full_queue_nobody_is_wrong(
@@ -416,9 +464,11 @@ static void test_users_are_made_listed_changed_and_removed(void **state)
 	assert_int_equal(log_in(&s, "ann", "password of ann"), 200);
 	EXPECT(200, "\"role\":\"viewer\"", "POST", "/api/v1/users/ann",
 	       "{\"role\":\"viewer\",\"reason\":\"moved\"}");
-	assert_string_equal(world.audit,
-			    "local|user_set|moved|{\"whom\":\"ann\","
-			    "\"address\":\"192.0.2.7\"}|0");
+	assert_string_equal(
+		world.audit,
+		"local|user_set|moved|{\"whom\":\"ann\","
+		"\"address\":\"192.0.2.7\",\"before\":{\"role\":\"operator\",\"disabled\":false,\"must_change\":false},"
+		"\"after\":{\"role\":\"viewer\",\"disabled\":false,\"must_change\":false}}|0");
 	as = &s;
 	EXPECT(403, "forbidden", "POST", "/api/v1/transactions/1/retry",
 	       "{\"reason\":\"r\"}");
@@ -532,7 +582,7 @@ static void test_what_is_no_user_is_refused(void **state)
 	(void)state;
 	for (size_t i = 0; i < ARRAY_LEN(bad); i++)
 		EXPECT(400, bad[i][1], "POST", "/api/v1/users", bad[i][0]);
-	EXPECT(400, "reason", "POST", "/api/v1/users/admin", "{}");
+	EXPECT(400, "reason", "POST", "/api/v1/users/admin", "{\"reason\":1}");
 	assert_null(book_user(world_port.auth->book, BYTES("bob")));
 }
 
@@ -625,6 +675,7 @@ int main(void)
 		TEST(test_wrong_name_wrong_password_and_disabled_look_the_same),
 		TEST(test_guessing_has_to_wait_and_says_how_long),
 		TEST(test_a_flood_of_guesses_does_not_flood_the_audit_log),
+		TEST(test_denials_are_bounded_and_all_are_counted),
 		TEST(test_without_memory_or_with_a_full_queue_nobody_is_wrong),
 		TEST(test_who_was_changed_while_the_password_was_checked_is_not_let_in),
 		TEST(test_a_login_that_cannot_be_written_down_is_none),

@@ -186,28 +186,33 @@ static void test_agents_are_told_by_core_and_door(void **state)
 						     .n_waiting = 3,
 						     .n_late = 2 };
 	world.n_resources = 2;
-	expect_get("/api/v1/agents", 200,
-		   "{\"agents\":[{\"peer\":\"7\",\"application\":\"shop\","
-		   "\"instance\":\"i-1\",\"address\":\"10.1.2.3:555\","
-		   "\"version\":\"1.0\",\"resources\":[\"shop\",\"other\"],"
-		   "\"in_flight\":4,\"queued\":0,\"waiting\":30,"
-		   "\"suspect\":true,\"last_done_at\":null,"
-		   "\"last_failed_at\":null,\"failing_since\":null,"
-		   "\"last_error\":null,"
-		   "\"url\":false,\"connected_ms\":900,\"last_heard_ms\":10,"
-		   "\"key_id\":\"k1\"},{\"peer\":\"9\",");
-	expect_get("/api/v1/agents", 200,
-		   "\"queued\":2,\"waiting\":0,\"suspect\":false,"
-		   "\"last_done_at\":null,"
-		   "\"last_failed_at\":\"1970-01-01T00:00:02.000Z\","
-		   "\"failing_since\":\"1970-01-01T00:00:01.000Z\","
-		   "\"last_error\":\"refused\",\"url\":true,"
-		   "\"connected_ms\":null,\"last_heard_ms\":null,"
-		   "\"key_id\":null}],\"missing\":[{\"resource\":\"bank\","
-		   "\"waiting\":3,\"late\":2}]}");
+	expect_get(
+		"/api/v1/agents", 200,
+		"\"key_id\":null},{\"peer\":\"7\",\"application\":\"shop\","
+		"\"instance\":\"i-1\",\"address\":\"10.1.2.3:555\","
+		"\"version\":\"1.0\",\"resources\":[\"other\",\"shop\"],"
+		"\"in_flight\":4,\"queued\":0,\"waiting\":30,"
+		"\"suspect\":true,\"health\":\"unresponsive\",\"last_done_at\":null,"
+		"\"last_failed_at\":null,\"failing_since\":null,"
+		"\"last_error\":null,"
+		"\"url\":false,\"connected_ms\":900,\"last_heard_ms\":10,"
+		"\"key_id\":\"k1\"},{");
+	expect_get(
+		"/api/v1/agents", 200,
+		"\"queued\":2,\"waiting\":0,\"suspect\":false,\"health\":\"failing\","
+		"\"last_done_at\":null,"
+		"\"last_failed_at\":\"1970-01-01T00:00:02.000Z\","
+		"\"failing_since\":\"1970-01-01T00:00:01.000Z\","
+		"\"last_error\":\"refused\",\"url\":true,"
+		"\"connected_ms\":null,\"last_heard_ms\":null,"
+		"\"key_id\":null}],\"missing\":[{\"resource\":\"bank\","
+		"\"waiting\":3,\"late\":2}],\"unserved\":[{\"resource\":\"bank\",\"application\":null,"
+		"\"since\":null,\"waiting\":3,\"late\":2}],\"gone\":[]}");
 	world.n_peers = 0;
 	world.n_resources = 0;
-	expect_get("/api/v1/agents", 200, "{\"agents\":[],\"missing\":[]}");
+	expect_get(
+		"/api/v1/agents", 200,
+		"{\"agents\":[],\"missing\":[],\"unserved\":[],\"gone\":[]}");
 }
 
 /* ---- the audit log ---- */
@@ -239,7 +244,7 @@ static void test_the_audit_log_says_who_did_what(void **state)
 		"{\"audit\":[{\"id\":\"40\","
 		"\"at\":\"1970-01-01T00:00:01.000Z\","
 		"\"actor\":\"user al\",\"action\":\"retry\","
-		"\"xid\":\"10.0.0.1:8091:12\",\"branch\":\"7\","
+		"\"xid\":\"10.0.0.1:8091:12\",\"business_key\":null,\"branch\":\"7\","
 		"\"reason\":\"why\",\"done\":true,\"outcome\":\"ok\","
 		"\"change\":{\"changes\":[]},\"target\":null}],\"next\":\"40\",\"cut_short\":false,\"log\":{\"since\":null}}");
 	expect_get(

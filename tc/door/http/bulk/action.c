@@ -1,6 +1,7 @@
 #include "tc/door/http/bulk/action.h"
 
 #include "base/xid.h"
+#include "tc/core/parts/match.h"
 #include "tc/door/http/body.h"
 #include "tc/door/http/filter.h"
 #include "tc/door/http/order.h"
@@ -78,9 +79,8 @@ int bulk_filter_parse(struct gtx_filter *filter, struct arena *arena,
 	struct json_walk walk;
 	size_t n = 0;
 
-	/* An action on seata:order:create must not reach seata:order:refund, nor one on
-	 * order 4711 a transaction whose xid happens to end in these digits. */
-	filter->exact_resource = filter->whole_number = true;
+	/* An action on seata:order:create must not reach seata:order:refund. */
+	filter->exact_resource = true;
 	json_walk_init(&walk, object);
 	while (json_walk(&walk, &key, &value)) {
 		struct target_param p;
@@ -124,6 +124,7 @@ static int check_false_flags(const struct door_port *port, struct arena *arena,
 	} flags[] = {
 		{ BYTES("hung"), &flagged.hung },
 		{ BYTES("late"), &flagged.late },
+		{ BYTES("attention"), &flagged.attention },
 		{ BYTES("stopped"), &flagged.stopped },
 		{ BYTES("in_doubt"), &flagged.in_doubt },
 	};
@@ -197,6 +198,38 @@ static int check_key_spellings(const struct door_port *port,
 	return seen.several ? E_INVALID : OK;
 }
 
+bool bulk_by_digits_only(const struct gtx_filter *filter,
+			 const struct gtx_view *gtx)
+{
+	const struct gtx_filter strict = { .text = filter->text,
+					   .whole_number = true };
+	const struct match_subject subject = { .number = gtx->number,
+					       .name = gtx->name,
+					       .application = gtx->application,
+					       .business_key =
+						       gtx->business_key };
+
+	return filter->text.len < BULK_DIGITS_SURE &&
+	       !match_filter(&strict, &subject);
+}
+
+/* An action on order 4711 must not reach a transaction whose xid happens to end in these
+ * digits, unless a preview has shown it. E_INVALID if it would. */
+static int check_few_digits(const struct door_port *port,
+			    struct gtx_filter filter,
+			    struct bulk_filter_error *error)
+{
+	const struct core *core = port->core(port->ctx);
+	const uint64_t now_ms = port->now_ms(port->ctx);
+	const size_t n = core_count(core, &filter, now_ms);
+
+	filter.whole_number = true;
+	error->member = BYTES("text");
+	error->wanted =
+		"unambiguous: it also matches the last digits of an xid; nothing was done, so make a dry run and start it, give at least 6 digits of the xid, or use business_key";
+	return core_count(core, &filter, now_ms) < n ? E_INVALID : OK;
+}
+
 const struct bulk_action *bulk_body_take(const struct http_api *api,
 					 struct http_call *call,
 					 struct http_answer *answer,
@@ -226,6 +259,10 @@ const struct bulk_action *bulk_body_take(const struct http_api *api,
 	    filter->business_key.len > 0)
 		rc = check_key_spellings(api->port, call->arena, *filter,
 					 body->filter, &error);
+	if (rc == OK && action->type != RQ_RETRY && !filter->verbatim &&
+	    !body->previews && filter->text.len > 0 &&
+	    filter->text.len < BULK_DIGITS_SURE)
+		rc = check_few_digits(api->port, *filter, &error);
 	if (rc == E_NOMEM) {
 		(void)http_no_memory(answer);
 		return NULL;

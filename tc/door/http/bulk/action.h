@@ -49,7 +49,15 @@ struct bulk_body {
 	struct bytes action, filter, reason;
 	uint64_t limit, expect;
 	bool verbatim; /* set by the route: gtx_filter.verbatim */
+	bool previews; /* likewise: it is a dry run, which shows what it selects */
 };
+
+/* So many last digits of an xid are not taken for an order number that matches by chance. */
+#define BULK_DIGITS_SURE 6
+
+/* Whether the filter's .text selects the transaction only as fewer last digits than that. */
+bool bulk_by_digits_only(const struct gtx_filter *filter,
+			 const struct gtx_view *gtx);
 
 /* Checks a request's action, filter, reason and query. Fills in *order, except for the
  * transaction. Returns NULL if *answer has a problem. */

@@ -1,6 +1,8 @@
 #include "tc/door/http/find/audit_page.h"
 
 #include "base/credential.h"
+#include "tc/core/parts/document.h"
+#include "tc/core/parts/match.h"
 #include "tc/door/http/query.h"
 #include "tc/door/http/value.h"
 #include "tc/door/http/view.h"
@@ -24,17 +26,18 @@ const char *audit_page_take(struct audit_filter *f, struct target_param p,
 	else if (bytes_equal(p.name, BYTES("action")))
 		f->action = value;
 	else if (bytes_equal(p.name, BYTES("xid")))
-		f->xid = value;
+		f->xid = match_typed(value);
 	else
 		*known = false;
 	return NULL;
 }
 
-/* The account, application, topic, state machine or job of an entry without an xid, as JSON. */
+/* The account, application, topic, state machine, job or denied request of an entry without an xid, as JSON. */
 static struct bytes audit_target(const struct audit *a)
 {
 	static const char *const members[] = { "\"whom\"", "\"application\"",
-					       "\"name\"", "\"job\"" };
+					       "\"name\"", "\"job\"",
+					       "\"request\"" };
 	struct bytes key, value;
 	struct json_walk walk;
 
@@ -57,6 +60,7 @@ static void put_audit_entry(struct json *j, const struct audit *a)
 	json_text(j, "actor", a->actor);
 	json_text(j, "action", a->action);
 	json_text_or_null(j, "xid", a->xid);
+	json_raw(j, "business_key", json_member_of(a->detail, "business_key"));
 	if (a->branch)
 		json_id(j, "branch", a->branch);
 	else

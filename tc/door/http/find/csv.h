@@ -16,7 +16,7 @@
 
 #include "base/buf.h"
 
-#define CSV_COLUMNS_MAX 16
+#define CSV_COLUMNS_MAX 20
 
 struct csv_column {
 	const char *member;

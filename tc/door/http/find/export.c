@@ -15,14 +15,23 @@
 #define STORE_WAIT_MS 30000
 
 static const struct csv_column tx_columns[] = {
-	{ "xid", true },          { "business_key", false },
-	{ "name", false },        { "application", false },
-	{ "kind", true },         { "status", true },
-	{ "finished", true },     { "began_at", true },
-	{ "ended_at", true },     { "age_ms", true },
-	{ "branch_count", true }, { "ended", true },
-	{ "machine", false },     { "version", false },
-	{ "why", false },         { "last_error", false },
+	{ "xid", true },
+	{ "business_key", false },
+	{ "name", false },
+	{ "application", false },
+	{ "kind", true },
+	{ "status", true },
+	{ "finished", true },
+	{ "began_at", true },
+	{ "ended_at", true },
+	{ "age_ms", true },
+	{ "branch_count", true },
+	{ "ended", true },
+	{ "machine", false },
+	{ "version", false },
+	{ "why", false },
+	{ "last_error", false },
+	{ "rollback_reason", false },
 };
 
 /* The xid of a refused action is whatever its caller sent. */

@@ -60,7 +60,7 @@ static const char *take_search_param(void *ctx, struct target_param p)
 	struct search_state *s = ctx;
 
 	if (bytes_equal(p.name, BYTES("q"))) {
-		s->text = http_trim(p.value);
+		s->text = match_typed(http_trim(p.value));
 		return s->text.len <= TEXT_MAX ? NULL : "at most 1024 bytes";
 	}
 	if (bytes_equal(p.name, BYTES("limit")))

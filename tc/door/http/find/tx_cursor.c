@@ -228,6 +228,7 @@ void tx_cursor_init(struct tx_cursor *c, const struct mem *mem)
 	buf_init(&c->copies, mem);
 	buf_init(&c->text, mem);
 	buf_init(&c->room, mem);
+	buf_init(&c->resource_ids, mem);
 	c->copied_all = !c->unfinished;
 }
 
@@ -236,6 +237,23 @@ void tx_cursor_fini(struct tx_cursor *c)
 	buf_fini(&c->copies);
 	buf_fini(&c->text);
 	buf_fini(&c->room);
+	buf_fini(&c->resource_ids);
+}
+
+/* A branch need not have named its database, or it may have used another host name. This is
+ * done once, because the store must get the same query each time. */
+static int resolve_database(struct tx_cursor *c)
+{
+	if (c->filter.resource.len == 0 || c->filter.resource_ids.data)
+		return OK;
+	buf_clear(&c->resource_ids);
+	core_resources_named(c->port->core(c->port->ctx), &c->filter,
+			     &c->resource_ids);
+	if (buf_error(&c->resource_ids) != OK)
+		return E_NOMEM;
+	c->filter.resource_ids =
+		c->resource_ids.len ? buf_bytes(&c->resource_ids) : BYTES("");
+	return OK;
 }
 
 int tx_cursor_read(struct tx_cursor *c, size_t limit, struct json *j,
@@ -245,9 +263,11 @@ int tx_cursor_read(struct tx_cursor *c, size_t limit, struct json *j,
 			      .json = j,
 			      .limit = limit,
 			      .end.next = c->filter.after };
+	int rc = resolve_database(c);
 	struct gtx_filter one_more = c->filter;
-	int rc = OK;
 
+	if (rc != OK)
+		return rc;
 	while (m.copy < count_copies(c) && c->filter.after > 0 &&
 	       copy_at(c, m.copy)->number >= c->filter.after)
 		m.copy++;
@@ -293,9 +313,12 @@ static bool count_archived(void *ctx, const struct archive *gtx)
 
 int tx_cursor_count(struct tx_cursor *c, size_t *count)
 {
-	int rc = c->copied_all ? OK : copy_from_memory(c);
-	struct tx_count sum = { c, count_copies(c) };
+	struct tx_count sum = { .cursor = c };
+	int rc = resolve_database(c);
 
+	if (rc == OK && !c->copied_all)
+		rc = copy_from_memory(c);
+	sum.n = count_copies(c);
 	if (rc == OK && sum.n < c->filter.limit)
 		rc = store_search(c->port->store(c->port->ctx), &c->filter,
 				  count_archived, &sum);

@@ -27,6 +27,7 @@ struct tx_cursor {
 	struct buf copies; /* of struct copied_row, highest number first */
 	struct buf text;   /* their JSON */
 	struct buf room;
+	struct buf resource_ids; /* of .filter */
 	bool copied_all; /* memory has no matching row below the last copy */
 };
 

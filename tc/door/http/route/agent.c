@@ -10,7 +10,8 @@
 #include <stdlib.h>
 
 /*
- * GET /api/v1/agents: agents that are connected, and origins that are called.
+ * GET /api/v1/agents: agents that are connected or have gone, origins that are called,
+ * and resources without an agent.
  * GET /api/v1/agents/count: how many agents serve one resource.
  */
 
@@ -98,55 +99,83 @@ const struct agent_row *agent_rows_find(const struct agent_rows *rows,
 /* ---- showing ---- */
 
 struct resources {
-	struct json *j;
-	const struct waiting *waiting;
-	size_t n_waiting; /* for all of them */
+	struct bytes *names; /* sorted */
+	size_t n, max;
 };
 
-static bool each_resource(void *ctx, struct bytes name)
+static bool collect_resource(void *ctx, struct bytes name)
 {
 	struct resources *r = ctx;
 
-	json_masked(r->j, NULL, name);
-	r->n_waiting += waiting_for(r->waiting, name);
+	REQUIRE(r->n < r->max);
+	r->names[r->n++] = name;
 	return true;
 }
 
-struct database_list {
-	struct json *j;
-	const struct core *core;
-	bool begun;
-};
-
-static bool put_database(void *ctx, struct bytes resource)
+static int by_bytes(const void *a, const void *b)
 {
-	struct database_list *list = ctx;
-	const struct bytes database = core_database(list->core, resource);
-
-	if (database.len == 0)
-		return true;
-	if (!list->begun)
-		json_array(list->j, "databases");
-	list->begun = true;
-	json_object(list->j, NULL);
-	json_masked(list->j, "resource", resource);
-	view_database(list->j, database);
-	json_end(list->j);
-	return true;
+	return bytes_compare(*(const struct bytes *)a,
+			     *(const struct bytes *)b);
 }
 
-static void put_databases(struct json *j, const struct core *core,
-			  uint64_t peer)
+/* Sorted, because the core rotates a peer's resources as it sends commands. */
+static struct resources resources_of_peer(struct json *j, struct arena *arena,
+					  const struct core *core,
+					  const struct peer_view *p)
 {
-	struct database_list list = { j, core, false };
+	struct resources r = { .names = arena_array(arena, p->n_resources + 1,
+						    sizeof *r.names),
+			       .max = p->n_resources };
 
-	REQUIRE(core_peer_resources(core, peer, put_database, &list) == OK);
-	if (list.begun)
+	if (!r.names) {
+		j->out->error = E_NOMEM;
+		return r;
+	}
+	if (core_peer_resources(core, p->peer, collect_resource, &r) == OK)
+		qsort(r.names, r.n, sizeof *r.names, by_bytes);
+	return r;
+}
+
+static void put_resources(struct json *j, const struct core *core,
+			  const struct resources *r)
+{
+	bool begun = false;
+
+	json_array(j, "resources");
+	for (size_t i = 0; i < r->n; i++)
+		json_masked(j, NULL, r->names[i]);
+	json_end(j);
+	for (size_t i = 0; i < r->n; i++) {
+		const struct bytes database = core_database(core, r->names[i]);
+
+		if (database.len == 0)
+			continue;
+		if (!begun)
+			json_array(j, "databases");
+		begun = true;
+		json_object(j, NULL);
+		json_masked(j, "resource", r->names[i]);
+		view_database(j, database);
 		json_end(j);
+	}
+	if (begun)
+		json_end(j);
+}
+
+/* An idle agent at least answers heartbeats. */
+static const char *health_name(const struct peer_view *p)
+{
+	if (p->suspect)
+		return "unresponsive";
+	if (p->failing_wall_ms)
+		return "failing";
+	return !p->done_wall_ms && (p->url || p->n_in_flight > 0) ? "unknown"
+								  : "healthy";
 }
 
 static void put_health(struct json *j, const struct peer_view *p)
 {
+	json_text(j, "health", bytes_of(health_name(p)));
 	view_when(j, "last_done_at", p->done_wall_ms);
 	view_when(j, "last_failed_at", p->failed_wall_ms);
 	view_when(j, "failing_since", p->failing_wall_ms);
@@ -165,8 +194,11 @@ static void put_ago(struct json *j, const char *key, uint64_t at_ms,
 static void put_row(struct json *j, const struct agent_row *row,
 		    const struct waiting *waiting, const struct door_port *port)
 {
-	struct resources resources = { j, waiting, 0 };
+	const struct core *core = port->core(port->ctx);
 	const struct peer_view *p = &row->peer;
+	const struct resources resources =
+		resources_of_peer(j, waiting->arena, core, p);
+	size_t n_waiting = 0;
 	const struct agent_view *a = &row->agent;
 	uint64_t now_ms = port->now_ms(port->ctx);
 	bool known = a->peer != 0;
@@ -178,14 +210,12 @@ static void put_row(struct json *j, const struct agent_row *row,
 	json_text_or_null(j, "address",
 			  known ? bytes_of(a->address) : (struct bytes){ 0 });
 	json_text_or_null(j, "version", a->version);
-	json_array(j, "resources");
-	REQUIRE(core_peer_resources(port->core(port->ctx), p->peer,
-				    each_resource, &resources) == OK);
-	json_end(j);
-	put_databases(j, port->core(port->ctx), p->peer);
+	put_resources(j, core, &resources);
+	for (size_t i = 0; i < resources.n; i++)
+		n_waiting += waiting_for(waiting, resources.names[i]);
 	json_number(j, "in_flight", p->n_in_flight);
 	json_number(j, "queued", p->n_queued);
-	json_number(j, "waiting", resources.n_waiting);
+	json_number(j, "waiting", n_waiting);
 	json_bool(j, "suspect", p->suspect);
 	put_health(j, p);
 	json_bool(j, "url", p->url);
@@ -193,6 +223,50 @@ static void put_row(struct json *j, const struct agent_row *row,
 	put_ago(j, "last_heard_ms", a->heard_ms, now_ms, known);
 	json_text_or_null(j, "key_id", a->key_id);
 	json_end(j);
+}
+
+struct gone_list {
+	struct json *json;
+	struct arena *arena;
+	const struct core *core;
+};
+
+static bool put_gone(void *ctx, struct peer_view p)
+{
+	const struct gone_list *list = ctx;
+	struct json *j = list->json;
+	const struct resources resources =
+		resources_of_peer(j, list->arena, list->core, &p);
+
+	json_object(j, NULL);
+	json_id(j, "peer", p.peer);
+	json_text(j, "application", p.application);
+	json_text(j, "instance", p.instance);
+	view_when(j, "gone_at", p.gone_wall_ms);
+	put_resources(j, list->core, &resources);
+	json_end(j);
+	return true;
+}
+
+static bool take_origin(void *ctx, struct bytes name)
+{
+	*(struct bytes *)ctx = name;
+	return false;
+}
+
+/* Peer numbers change with each reconnect, and an origin's whenever it was idle. */
+static int by_names(const void *a, const void *b)
+{
+	const struct agent_row *x = a, *y = b;
+	int order = x->peer.url - y->peer.url;
+
+	if (order == 0)
+		order = bytes_compare(x->origin, y->origin);
+	if (order == 0)
+		order = bytes_compare(x->peer.application, y->peer.application);
+	if (order == 0)
+		order = bytes_compare(x->peer.instance, y->peer.instance);
+	return order != 0 ? order : by_peer(a, b);
 }
 
 enum http_verdict http_agents(const struct http_api *api,
@@ -203,11 +277,21 @@ enum http_verdict http_agents(const struct http_api *api,
 	struct waiting waiting;
 	struct agent_rows rows;
 	struct json j;
+	struct gone_list gone = { &j, call->arena,
+				  api->port->core(api->port->ctx) };
 
 	(void)request;
 	if (agent_rows_read(&rows, api, call->arena) != OK ||
 	    waiting_read(&waiting, api, call->arena) != OK)
 		return http_no_memory(answer);
+	for (size_t i = 0; i < rows.n; i++)
+		if (rows.rows[i].peer.url)
+			REQUIRE(core_peer_resources(
+					gone.core, rows.rows[i].peer.peer,
+					take_origin,
+					&rows.rows[i].origin) == OK);
+	if (rows.n > 0)
+		qsort(rows.rows, rows.n, sizeof *rows.rows, by_names);
 	j = http_answer_json(answer, 200);
 	json_object(&j, NULL);
 	json_array(&j, "agents");
@@ -215,6 +299,11 @@ enum http_verdict http_agents(const struct http_api *api,
 		put_row(&j, &rows.rows[i], &waiting, api->port);
 	json_end(&j);
 	waiting_put_missing(&j, "missing", &waiting);
+	waiting_put_unserved(&j, "unserved", &waiting);
+	json_array(&j, "gone");
+	core_gone_peers(gone.core, api->port->wall_ms(api->port->ctx), put_gone,
+			&gone);
+	json_end(&j);
 	json_end(&j);
 	return HTTP_ANSWERED;
 }

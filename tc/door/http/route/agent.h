@@ -12,6 +12,7 @@
 struct agent_row {
 	struct peer_view peer;
 	struct agent_view agent; /* .peer 0: the door knows nothing of it */
+	struct bytes origin;     /* scratch of the list, for sorting */
 };
 
 struct agent_rows {

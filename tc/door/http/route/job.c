@@ -11,6 +11,7 @@
 #include "tc/door/http/view.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 
 /*
  * The API of bulk jobs (tc/door/http/bulk/bulk_job.h):
@@ -22,6 +23,7 @@
  */
 
 #define FILTER_BYTES_MAX 16384
+#define APPLICATIONS_MAX 50 /* in one preview */
 
 static const struct field job_members[] = {
 	FIELD(struct bulk_body, action, FIELD_TEXT, true, 20),
@@ -112,6 +114,88 @@ static void put_present_counts(struct json *j, const struct door_port *port,
 	json_end(j);
 }
 
+struct application_count {
+	struct bytes name;
+	uint64_t matched, done;
+};
+
+static int by_most_matches(const void *a, const void *b)
+{
+	const struct application_count *x = a, *y = b;
+
+	if (x->matched != y->matched)
+		return x->matched < y->matched ? 1 : -1;
+	return bytes_compare(x->name, y->name);
+}
+
+static void put_application_count(struct json *j,
+				  const struct application_count *count)
+{
+	json_object(j, NULL);
+	if (count->name.data)
+		json_text(j, "application", count->name);
+	else
+		json_null(j, "application");
+	json_number(j, "matched", count->matched);
+	json_number(j, "done", count->done);
+	json_end(j);
+}
+
+/* What a dry run has selected: "applications", and "by_digits". A job does not store the
+ * applications, so a transaction that has completed since counts for none. */
+static void put_selection(struct json *j, const struct door_port *port,
+			  struct arena *arena, const struct bulk_job *job,
+			  struct bulk_items *items)
+{
+	struct application_count counts[APPLICATIONS_MAX], rest = { .done = 0 };
+	struct gtx_filter filter = filter_any();
+	struct bulk_filter_error error;
+	uint64_t by_digits = 0;
+	size_t n = 0;
+
+	if (bulk_filter_parse(&filter, arena, job->head.filter,
+			      job->head.created_wall_ms, &error) == E_NOMEM)
+		j->out->error = E_NOMEM;
+	for (size_t c = 0; c < job->n_chunks; c++) {
+		bulk_job_items(job, c, items);
+		for (size_t i = 0; i < items->n; i++) {
+			struct application_count *count = &rest;
+			struct gtx_view gtx;
+
+			if (core_show(port->core(port->ctx),
+				      items->item[i].number,
+				      port->now_ms(port->ctx), &gtx, NULL,
+				      NULL) == OK) {
+				size_t at = 0;
+
+				while (at < n && !bytes_equal(counts[at].name,
+							      gtx.application))
+					at++;
+				if (at == n && n < APPLICATIONS_MAX)
+					counts[n++] = (struct
+						       application_count){
+						.name = gtx.application.len
+								? gtx.application
+								: BYTES("")
+					};
+				if (at < n)
+					count = &counts[at];
+				by_digits += bulk_by_digits_only(&filter, &gtx);
+			}
+			count->matched++;
+			count->done += items->item[i].outcome == BULK_DONE;
+		}
+	}
+	qsort(counts, n, sizeof *counts, by_most_matches);
+	json_array(j, "applications");
+	for (size_t i = 0; i < n; i++)
+		put_application_count(j, &counts[i]);
+	if (rest.matched > 0)
+		put_application_count(j, &rest);
+	json_end(j);
+	json_number(j, "by_digits", by_digits);
+}
+
 static void put_job_members(struct json *j, const struct bulk_job *job)
 {
 	const struct bulk_head *head = &job->head;
@@ -177,6 +261,8 @@ static enum http_verdict answer_job(const struct http_api *api,
 	put_job_members(&j, job);
 	if (items)
 		put_present_counts(&j, api->port, job, items);
+	if (items && job->head.dry_run)
+		put_selection(&j, api->port, call->arena, job, items);
 	json_end(&j);
 	return HTTP_ANSWERED;
 }
@@ -245,6 +331,7 @@ enum http_verdict http_job_create(const struct http_api *api,
 	    !body_read(call, answer, job_members, ARRAY_LEN(job_members),
 		       &body))
 		return HTTP_ANSWERED;
+	body.previews = head.dry_run;
 	head.action =
 		bulk_body_take(api, call, answer, &body, &filter, request);
 	if (!head.action ||

@@ -1,11 +1,13 @@
 #include "tc/door/http/routes.h"
 
 #include "base/credential.h"
+#include "tc/door/auth.h"
 #include "tc/door/http/accounts.h"
 #include "tc/door/http/authorize.h"
 #include "tc/door/http/body.h"
 #include "tc/door/http/query.h"
 #include "tc/door/http/reply.h"
+#include "tc/door/http/route/agent.h"
 #include "tc/door/http/value.h"
 #include "tc/door/http/view.h"
 #include "tc/door/keeping.h"
@@ -18,7 +20,7 @@
  *   POST   /api/v1/applications/{name}/keys        {"resources",
  *                                                   "own_transactions",
  *                                                   "expires_in_ms","reason"}
- *   DELETE /api/v1/applications/{name}/keys/{id}   ?allow_unsigned=1
+ *   DELETE /api/v1/applications/{name}/keys/{id}   ?allow_unsigned=1&reason
  *
  * A secret is in one answer, that of its POST, and never again anywhere.
  */
@@ -127,7 +129,8 @@ static void put_rule(struct json *j, struct bytes rule)
 }
 
 /* The members that are no secret, inside of an open object. */
-static void put_key(struct json *j, const struct app_key_record *k)
+static void put_key(struct json *j, const struct app_key_record *k,
+		    uint64_t wall_ms)
 {
 	json_text(j, "key_id", k->key_id);
 	json_array(j, "resources");
@@ -138,11 +141,37 @@ static void put_key(struct json *j, const struct app_key_record *k)
 	json_text(j, "created_by", k->created_by);
 	view_when(j, "created_at", k->created_wall_ms);
 	view_when(j, "expires_at", k->expires_wall_ms);
+	json_bool(j, "expired", app_key_over(k, wall_ms));
+}
+
+/* Those of the application that are connected with this key, or without one if the id is empty. */
+static size_t count_agents(const struct agent_rows *agents,
+			   struct bytes application, struct bytes key_id)
+{
+	size_t n = 0;
+
+	for (size_t i = 0; i < agents->n; i++) {
+		const struct agent_row *row = &agents->rows[i];
+
+		n += !row->peer.url &&
+		     bytes_equal(row->peer.application, application) &&
+		     bytes_equal(row->agent.key_id, key_id);
+	}
+	return n;
+}
+
+static bool allows_unsigned(const struct http_api *api,
+			    struct bytes application)
+{
+	return !api->agents_must_sign &&
+	       !agent_has_key(api->port->auth, application);
 }
 
 struct listing {
 	struct json *json;
 	struct bytes application;
+	uint64_t wall_ms;
+	struct agent_rows agents;
 };
 
 static bool list_key(void *ctx, const struct book_entry *e)
@@ -151,7 +180,10 @@ static bool list_key(void *ctx, const struct book_entry *e)
 
 	if (bytes_equal(e->key.application, l->application)) {
 		json_object(l->json, NULL);
-		put_key(l->json, &e->key);
+		put_key(l->json, &e->key, l->wall_ms);
+		json_number(l->json, "agents",
+			    count_agents(&l->agents, l->application,
+					 e->key.key_id));
 		json_end(l->json);
 	}
 	return true;
@@ -163,11 +195,19 @@ enum http_verdict http_key_list(const struct http_api *api,
 				struct request *request)
 {
 	struct json j = http_answer_json(answer, 200);
-	struct listing l = { &j, call->vars[0] };
+	struct listing l = { .json = &j,
+			     .application = call->vars[0],
+			     .wall_ms = api->port->wall_ms(api->port->ctx) };
 
 	(void)request;
+	if (agent_rows_read(&l.agents, api, call->arena) != OK)
+		return http_no_memory(answer);
 	json_object(&j, NULL);
 	json_text(&j, "application", l.application);
+	json_bool(&j, "keys_required", api->agents_must_sign);
+	json_bool(&j, "unsigned_allowed", allows_unsigned(api, l.application));
+	json_number(&j, "unsigned_agents",
+		    count_agents(&l.agents, l.application, BYTES("")));
 	json_array(&j, "keys");
 	book_each(api->port->auth->book, BOOK_KEY, list_key, &l);
 	json_end(&j);
@@ -250,9 +290,10 @@ static struct bytes draw_id(const struct entropy *entropy, struct buf *out)
 	return buf_bytes(out);
 }
 
-/* What the audit log says about it. */
+/* For the audit log. `unsigned_now` says what the action changes for agents without a key; or NULL. */
 static struct bytes detail_of(struct http_call *call,
-			      const struct app_key_record *k)
+			      const struct app_key_record *k,
+			      const char *unsigned_now)
 {
 	struct buf *b = arena_alloc(call->arena, sizeof *b);
 	struct json j;
@@ -263,7 +304,10 @@ static struct bytes detail_of(struct http_call *call,
 	json_init(&j, b);
 	json_object(&j, NULL);
 	json_text(&j, "application", k->application);
-	put_key(&j, k);
+	json_text(&j, "key_id", k->key_id);
+	json_text(&j, "address", call->address);
+	if (unsigned_now)
+		json_text(&j, "unsigned", bytes_of(unsigned_now));
 	json_end(&j);
 	return buf_error(b) == OK ? buf_bytes(b) : (struct bytes){ 0 };
 }
@@ -301,12 +345,15 @@ static enum http_verdict refuse(const struct http_api *api,
 }
 
 static int keep_key(const struct http_api *api, struct http_call *call,
-		    const struct app_key_record *key, struct bytes reason)
+		    const struct app_key_record *key, struct bytes reason,
+		    bool first)
 {
-	const struct audit audit = { .actor = http_actor(call),
-				     .action = BYTES("key_create"),
-				     .reason = reason,
-				     .detail = detail_of(call, key) };
+	const struct audit audit = {
+		.actor = http_actor(call),
+		.action = BYTES("key_create"),
+		.reason = reason,
+		.detail = detail_of(call, key, first ? "refused" : NULL)
+	};
 	struct buf row;
 	int rc;
 
@@ -322,7 +369,7 @@ static int keep_key(const struct http_api *api, struct http_call *call,
 }
 
 static void answer_key(struct http_answer *answer,
-		       const struct app_key_record *key)
+		       const struct app_key_record *key, bool first)
 {
 	char text[SECRET_TEXT_LEN + 1];
 	struct json j = http_answer_json(answer, 201);
@@ -330,7 +377,9 @@ static void answer_key(struct http_answer *answer,
 	secret_text(text, key->secret.data);
 	json_object(&j, NULL);
 	json_text(&j, "application", key->application);
-	put_key(&j, key);
+	put_key(&j, key, key->created_wall_ms);
+	if (first)
+		json_text(&j, "unsigned", BYTES("refused"));
 	json_text(&j, "secret", bytes_of(text));
 	json_end(&j);
 	secret_wipe(text, sizeof text);
@@ -344,6 +393,7 @@ enum http_verdict http_key_create(const struct http_api *api,
 	const struct door_port *port = api->port;
 	struct key_body body = { .reason = { 0 } };
 	struct app_key_record key = { .application = call->vars[0] };
+	const bool first = allows_unsigned(api, key.application);
 	uint8_t secret[SECRET_LEN];
 	struct buf id;
 	int rc;
@@ -365,21 +415,31 @@ enum http_verdict http_key_create(const struct http_api *api,
 	secret_fill(port->auth->entropy, secret, sizeof secret);
 	key.secret = (struct bytes){ secret, sizeof secret };
 	/* First the answer: a secret that cannot be told would be lost. */
-	answer_key(answer, &key);
+	answer_key(answer, &key, first);
 	rc = buf_error(&answer->body);
 	if (rc == OK)
-		rc = keep_key(api, call, &key, body.reason);
+		rc = keep_key(api, call, &key, body.reason, first);
 	secret_wipe(secret, sizeof secret);
 	return rc == OK ? HTTP_ANSWERED : refuse(api, call, answer, rc);
 }
 
 /* ---- one less ---- */
 
-static const char *take_flag(void *ctx, struct target_param p)
+struct revocation {
+	bool allow_unsigned;
+	struct bytes reason;
+};
+
+static const char *take_revocation(void *ctx, struct target_param p)
 {
+	struct revocation *r = ctx;
+
+	if (bytes_equal(p.name, BYTES("reason")))
+		return account_take_reason(&r->reason, p);
 	if (!bytes_equal(p.name, BYTES("allow_unsigned")))
-		return "only allow_unsigned=1";
-	return http_flag(p.value, ctx) ? NULL : QUERY_FLAG_WANTED;
+		return "only allow_unsigned=1 and reason";
+	return http_flag(p.value, &r->allow_unsigned) ? NULL
+						      : QUERY_FLAG_WANTED;
 }
 
 struct others {
@@ -432,17 +492,20 @@ enum http_verdict http_key_drop(const struct http_api *api,
 		book_key(port->auth->book, call->vars[0], call->vars[1]);
 	struct audit audit = { .actor = http_actor(call),
 			       .action = BYTES("key_revoke") };
-	bool allow_unsigned = false;
+	const bool opens = e && would_open(api, e);
+	struct revocation asked = { .allow_unsigned = false };
 	struct json j;
 	int rc = E_NOTFOUND;
 
 	(void)request;
-	if (!query_read(call, answer, take_flag, &allow_unsigned))
+	if (!query_read(call, answer, take_revocation, &asked))
 		return HTTP_ANSWERED;
-	if (e && !allow_unsigned && would_open(api, e))
+	if (opens && !asked.allow_unsigned)
 		return keep_closed(call, answer);
 	if (e) {
-		audit.detail = detail_of(call, &e->key);
+		audit.reason = asked.reason;
+		audit.detail =
+			detail_of(call, &e->key, opens ? "allowed" : NULL);
 		rc = keep_drop(port, BOOK_KEY, e->id, &audit);
 	}
 	if (rc != OK)
@@ -451,6 +514,8 @@ enum http_verdict http_key_drop(const struct http_api *api,
 	json_object(&j, NULL);
 	json_text(&j, "application", call->vars[0]);
 	json_text(&j, "key_id", call->vars[1]);
+	if (opens)
+		json_text(&j, "unsigned", BYTES("allowed"));
 	json_end(&j);
 	return HTTP_ANSWERED;
 }

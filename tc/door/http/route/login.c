@@ -184,15 +184,6 @@ enum http_verdict http_logout(const struct http_api *api,
 
 /* ---- oneself ---- */
 
-static void put_scopes(struct json *j, unsigned scopes)
-{
-	json_array(j, "scopes");
-	for (unsigned s = 1; s <= SCOPES_ALL; s <<= 1)
-		if (scopes & s)
-			json_text(j, NULL, bytes_of(scope_name(s)));
-	json_end(j);
-}
-
 static void put_may(struct json *j, const struct actor *who)
 {
 	json_array(j, "may");
@@ -232,7 +223,7 @@ enum http_verdict http_me(const struct http_api *api, struct http_call *call,
 	} else {
 		json_text(&j, "kind", BYTES("token"));
 		json_text(&j, "name", call->actor.name);
-		put_scopes(&j, call->actor.scopes);
+		keep_put_scopes(&j, call->actor.scopes);
 	}
 	put_may(&j, &call->actor);
 	json_end(&j);

@@ -3,6 +3,7 @@
 #include "tc/door/http/accounts.h"
 #include "tc/door/http/authorize.h"
 #include "tc/door/http/body.h"
+#include "tc/door/http/query.h"
 #include "tc/door/http/value.h"
 #include "tc/door/http/view.h"
 
@@ -10,8 +11,8 @@
  * API tokens: of programs that use this door.
  *
  *   GET    /api/v1/tokens
- *   POST   /api/v1/tokens        {"label","scopes","expires_in_ms"}
- *   DELETE /api/v1/tokens/{id}
+ *   POST   /api/v1/tokens        {"label","scopes","expires_in_ms","reason"}
+ *   DELETE /api/v1/tokens/{id}?reason
  *
  * The token itself is answered once, when it is made.
  */
@@ -19,7 +20,7 @@
 #define TOKEN_SCOPES_MAX 4
 
 struct new_token {
-	struct bytes label, scopes;
+	struct bytes label, scopes, reason;
 	uint64_t expires_in_ms;
 };
 
@@ -27,34 +28,34 @@ static const struct field members[] = {
 	FIELD(struct new_token, label, FIELD_TEXT, true, API_TOKEN_LABEL_MAX),
 	FIELD(struct new_token, scopes, FIELD_LIST, true, TOKEN_SCOPES_MAX),
 	FIELD(struct new_token, expires_in_ms, FIELD_NUMBER, false, SPAN_MAX),
+	FIELD(struct new_token, reason, FIELD_TEXT, false, REASON_MAX),
 };
 
-static void put_scopes(struct json *j, unsigned scopes)
-{
-	json_array(j, "scopes");
-	for (unsigned s = 1; s <= SCOPES_ALL; s <<= 1)
-		if (scopes & s)
-			json_text(j, NULL, bytes_of(scope_name(s)));
-	json_end(j);
-}
-
 static void put_token(struct json *j, uint64_t id,
-		      const struct api_token_record *r)
+		      const struct api_token_record *r, uint64_t wall_ms)
 {
 	json_object(j, NULL);
 	json_id(j, "id", id);
 	json_text(j, "label", r->label);
-	put_scopes(j, r->scopes);
+	keep_put_scopes(j, r->scopes);
 	json_text(j, "created_by", r->created_by);
 	view_when(j, "created_at", r->created_wall_ms);
 	view_when(j, "expires_at", r->expires_wall_ms);
+	json_bool(j, "expired", api_token_over(r, wall_ms));
 	view_when(j, "used_at", r->used_wall_ms);
 }
 
+struct token_list {
+	struct json *json;
+	uint64_t wall_ms;
+};
+
 static bool put_each(void *ctx, const struct book_entry *e)
 {
-	put_token(ctx, e->id, &e->token);
-	json_end(ctx);
+	const struct token_list *list = ctx;
+
+	put_token(list->json, e->id, &e->token, list->wall_ms);
+	json_end(list->json);
 	return true;
 }
 
@@ -64,12 +65,13 @@ enum http_verdict http_token_list(const struct http_api *api,
 				  struct request *request)
 {
 	struct json j = http_answer_json(answer, 200);
+	struct token_list list = { &j, api->port->wall_ms(api->port->ctx) };
 
 	(void)call;
 	(void)request;
 	json_object(&j, NULL);
 	json_array(&j, "tokens");
-	book_each(api->port->auth->book, BOOK_TOKEN, put_each, &j);
+	book_each(api->port->auth->book, BOOK_TOKEN, put_each, &list);
 	json_end(&j);
 	json_end(&j);
 	return HTTP_ANSWERED;
@@ -119,10 +121,11 @@ static bool label_good(struct http_call *call, struct http_answer *answer,
 }
 
 static int keep_token(const struct http_api *api, struct http_call *call,
-		      const struct api_token_record *r, uint64_t *id)
+		      const struct api_token_record *r, struct bytes reason,
+		      uint64_t *id)
 {
-	struct audit audit = account_audit(call, "token_create", r->label,
-					   (struct bytes){ 0 });
+	struct audit audit =
+		account_audit(call, "token_create", r->label, reason);
 	struct buf body;
 
 	buf_init(&body, &call->arena->as_mem);
@@ -136,7 +139,7 @@ static int keep_token(const struct http_api *api, struct http_call *call,
 static enum http_verdict make(const struct http_api *api,
 			      struct http_call *call,
 			      struct http_answer *answer,
-			      struct api_token_record *r)
+			      struct api_token_record *r, struct bytes reason)
 {
 	char text[API_TOKEN_LEN + 1];
 	uint8_t hash[SECRET_LEN];
@@ -146,13 +149,13 @@ static enum http_verdict make(const struct http_api *api,
 
 	api_token_make(text, hash, api->port->auth->entropy);
 	r->hash = (struct bytes){ hash, sizeof hash };
-	rc = keep_token(api, call, r, &id);
+	rc = keep_token(api, call, r, reason, &id);
 	if (rc != OK) {
 		secret_wipe(text, sizeof text);
 		return account_refuse(answer, rc, "this token");
 	}
 	j = http_answer_json(answer, 201);
-	put_token(&j, id, r);
+	put_token(&j, id, r, r->created_wall_ms);
 	json_text(&j, "token", bytes_of(text));
 	json_end(&j);
 	secret_wipe(text, sizeof text);
@@ -178,7 +181,7 @@ enum http_verdict http_token_add(const struct http_api *api,
 	r.created_wall_ms = api->port->wall_ms(api->port->ctx);
 	if (n.expires_in_ms > 0)
 		r.expires_wall_ms = r.created_wall_ms + n.expires_in_ms;
-	return make(api, call, answer, &r);
+	return make(api, call, answer, &r, n.reason);
 }
 
 /* ---- away with it ---- */
@@ -189,13 +192,15 @@ enum http_verdict http_token_drop(const struct http_api *api,
 				  struct request *request)
 {
 	const struct book_entry *e = NULL;
-	struct bytes label;
+	struct bytes label, reason = { 0 };
 	struct audit audit;
 	struct json j;
 	uint64_t id;
 	int rc;
 
 	(void)request;
+	if (!query_read(call, answer, account_take_reason, &reason))
+		return HTTP_ANSWERED;
 	if (http_number(call->vars[0], INT64_MAX, &id))
 		e = book_find(api->port->auth->book, BOOK_TOKEN, id);
 	if (!e) {
@@ -206,7 +211,7 @@ enum http_verdict http_token_drop(const struct http_api *api,
 		return HTTP_ANSWERED;
 	}
 	label = arena_bytes(call->arena, e->token.label);
-	audit = account_audit(call, "token_revoke", label, (struct bytes){ 0 });
+	audit = account_audit(call, "token_revoke", label, reason);
 	rc = keep_drop(api->port, BOOK_TOKEN, id, &audit);
 	if (rc != OK)
 		return account_refuse(answer, rc, "this token");

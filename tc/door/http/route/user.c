@@ -2,6 +2,7 @@
 
 #include "tc/door/http/accounts.h"
 #include "tc/door/http/body.h"
+#include "tc/door/http/query.h"
 #include "tc/door/http/reply.h"
 #include "tc/door/http/view.h"
 #include "tc/door/sessions.h"
@@ -10,22 +11,23 @@
  * Users: people who may log in.
  *
  *   GET    /api/v1/users
- *   POST   /api/v1/users           {"name","role","password"}
+ *   POST   /api/v1/users           {"name","role","password","reason"}
  *   POST   /api/v1/users/{name}    {"role","disabled","reset_password","reason"}
- *   DELETE /api/v1/users/{name}
+ *   DELETE /api/v1/users/{name}?reason
  *
  * Without a password, and by reset_password, a one-time password is made and
  * answered once; it must be changed at the first login.
  */
 
 struct new_user {
-	struct bytes name, role, password;
+	struct bytes name, role, password, reason;
 };
 
 static const struct field new_members[] = {
 	FIELD(struct new_user, name, FIELD_TEXT, true, USER_NAME_MAX),
 	FIELD(struct new_user, role, FIELD_TEXT, true, 16),
 	FIELD(struct new_user, password, FIELD_TEXT, false, PASSWORD_MAX),
+	FIELD(struct new_user, reason, FIELD_TEXT, false, REASON_MAX),
 };
 
 struct user_change {
@@ -37,7 +39,7 @@ static const struct field change_members[] = {
 	FIELD(struct user_change, role, FIELD_TEXT, false, 16),
 	FIELD(struct user_change, disabled, FIELD_FLAG, false, 0),
 	FIELD(struct user_change, reset_password, FIELD_FLAG, false, 0),
-	FIELD(struct user_change, reason, FIELD_TEXT, true, REASON_MAX),
+	FIELD(struct user_change, reason, FIELD_TEXT, false, REASON_MAX),
 };
 
 /* What is kept while a password is hashed. */
@@ -223,6 +225,7 @@ enum http_verdict http_user_add(const struct http_api *api,
 	if (book_user(port->auth->book, n.name))
 		return account_refuse(answer, E_CONFLICT, "this user");
 	w->record.name = n.name;
+	w->reason = n.reason;
 	w->record.created_wall_ms = port->wall_ms(port->ctx);
 	w->record.changed_wall_ms = w->record.created_wall_ms;
 	call->work = w;
@@ -308,6 +311,8 @@ enum http_verdict http_user_drop(const struct http_api *api,
 	int rc;
 
 	(void)request;
+	if (!query_read(call, answer, account_take_reason, &audit.reason))
+		return HTTP_ANSWERED;
 	if (bytes_has_prefix(name, BYTES(OIDC_USER_PREFIX))) {
 		if (sessions_end(api->port, name, none) == 0) {
 			http_problem(answer, PROBLEM_NO_USER,

@@ -23,7 +23,7 @@ static bool collect_waiting_resource(void *ctx, struct resource_view v)
 {
 	struct waiting *w = ctx;
 
-	if (v.n_waiting == 0)
+	if (v.n_waiting == 0 && !v.lacks_agent)
 		return true;
 	w->failed = w->n == w->cap && !grow_rows(w);
 	if (w->failed)
@@ -69,11 +69,32 @@ void waiting_put_missing(struct json *j, const char *key,
 	for (size_t i = 0; i < w->n; i++) {
 		const struct resource_view *v = &w->rows[i];
 
-		if (v->served)
+		if (v->served || v->n_waiting == 0)
 			continue;
 		json_object(j, NULL);
 		json_masked(j, "resource", v->name);
 		view_database(j, v->database);
+		json_number(j, "waiting", v->n_waiting);
+		json_number(j, "late", v->n_late);
+		json_end(j);
+	}
+	json_end(j);
+}
+
+void waiting_put_unserved(struct json *j, const char *key,
+			  const struct waiting *w)
+{
+	json_array(j, key);
+	for (size_t i = 0; i < w->n; i++) {
+		const struct resource_view *v = &w->rows[i];
+
+		if (v->served && !v->lacks_agent)
+			continue;
+		json_object(j, NULL);
+		json_masked(j, "resource", v->name);
+		view_database(j, v->database);
+		json_text_or_null(j, "application", v->application);
+		view_when(j, "since", v->gone_wall_ms);
 		json_number(j, "waiting", v->n_waiting);
 		json_number(j, "late", v->n_late);
 		json_end(j);

@@ -11,7 +11,8 @@
 
 struct waiting {
 	struct arena *arena;
-	struct resource_view *rows; /* by name; those that somebody waits for */
+	struct resource_view *
+		rows; /* by name; those that are waited for, or lack an agent */
 	size_t n, cap;
 	bool failed;
 };
@@ -26,5 +27,8 @@ size_t waiting_for(const struct waiting *w, struct bytes resource);
 /* What is waited for, and nobody who is connected has: a list of objects. */
 void waiting_put_missing(struct json *j, const char *key,
 			 const struct waiting *w);
+/* The same, and what lacks an agent though nothing waits yet; with the last agent. */
+void waiting_put_unserved(struct json *j, const char *key,
+			  const struct waiting *w);
 
 #endif

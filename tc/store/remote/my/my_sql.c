@@ -209,12 +209,10 @@
 	")) USING latin1) = CONVERT(" end " USING latin1)"
 #define AUDIT_FILTER                                                           \
 	"AND wall_ms >= $3 AND wall_ms < $4 AND (($5 = '' OR " ENDS_WITH(      \
-		"actor",                                                       \
-		"$5") ") "                                                     \
-		      "AND ($6 = '' OR " ENDS_WITH(                            \
-			      "action",                                        \
-			      "$6") ") "                                       \
-				    "AND ($7 = '' OR RIGHT(CONCAT(':', xid), LENGTH($7) + 1) = CONCAT(':', $7)) OR action = '') "
+		"actor", "$5") ") "                                            \
+			       "AND ($6 = '' OR " ENDS_WITH(                   \
+				       "action", "$6") ") "                    \
+						       "OR action = '') "
 
 #define MAKE_SEGMENTS                                                                \
 	"CREATE TABLE IF NOT EXISTS treaty_segment(id BIGINT PRIMARY KEY, "          \

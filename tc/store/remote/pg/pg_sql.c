@@ -285,11 +285,9 @@
 #define AUDIT_FILTER                                                           \
 	"AND wall_ms >= $3::int8 AND wall_ms < $4::int8 "                      \
 	"AND ($5::bytea = '' OR " ENDS_WITH(                                   \
-		"actor",                                                       \
-		"$5") ") "                                                     \
-		      "AND ($6::bytea = '' OR " LOWER("action") " = " LOWER(   \
-			      "$6") ") "                                       \
-				    "AND ($7::bytea = '' OR substr(':'::bytea || xid, length(xid) - length($7) + 1) = ':'::bytea || $7) "
+		"actor", "$5") ") "                                            \
+			       "AND ($6::bytea = '' OR " LOWER(                \
+				       "action") " = " LOWER("$6") ") "
 
 #define MAKE_KEYS                                                              \
 	"CREATE TABLE IF NOT EXISTS treaty_key(seq int8 PRIMARY KEY, "         \

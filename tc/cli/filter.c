@@ -17,7 +17,8 @@ bool filter_given(const struct filter *f)
 	return f->status || f->kind || f->mode || f->application ||
 	       f->resource || f->name || f->business_key || f->text ||
 	       f->min_age || f->max_age || f->hung || f->late || f->stopped ||
-	       f->in_doubt || f->since || f->until || f->incident || f->error;
+	       f->in_doubt || f->attention || f->since || f->until ||
+	       f->incident || f->error;
 }
 
 static int put_max_age(struct url *u, const char *span)
@@ -232,6 +233,7 @@ int filter_put(struct url *u, const struct filter *f)
 	url_param(u, "min_age", f->min_age);
 	url_param(u, "hung", f->hung ? "true" : NULL);
 	url_param(u, "late", f->late ? "true" : NULL);
+	url_param(u, "attention", f->attention ? "true" : NULL);
 	url_param(u, "stopped", f->stopped ? "true" : NULL);
 	url_param(u, "in_doubt", f->in_doubt ? "true" : NULL);
 	url_param(u, "incident", f->incident);

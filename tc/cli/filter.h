@@ -13,7 +13,7 @@ struct filter {
 	const char *status, *kind, *mode, *application, *resource, *name;
 	const char *business_key, *text, *min_age, *max_age, *limit;
 	const char *since, *until, *incident, *error;
-	bool hung, late, stopped, in_doubt;
+	bool hung, late, attention, stopped, in_doubt;
 };
 
 #define FILTER_OPTIONS(f)                                                      \
@@ -32,6 +32,7 @@ struct filter {
 		{ "incident", 0, &(f)->incident, NULL },                       \
 		{ "limit", 'n', &(f)->limit, NULL },                           \
 		{ "hung", 0, NULL, &(f)->hung },                               \
+		{ "attention", 0, NULL, &(f)->attention },                     \
 		{ "in-doubt", 0, NULL, &(f)->in_doubt },                       \
 		{ "late", 0, NULL, &(f)->late },                               \
 	{                                                                      \

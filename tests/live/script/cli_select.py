@@ -6,6 +6,7 @@ usage: cli_select.py TREATYD TREATY [CASE…]
 With TREATY_STORE (see on_store.py) it runs on a remote store.
 """
 
+import csv
 import datetime
 import http.client
 import itertools
@@ -15,11 +16,14 @@ import pty
 import random
 import shlex
 import shutil
+import socket
+import struct
 import subprocess
 import sys
 import termios
 from functools import partial
 from typing import Any
+from urllib.parse import quote
 
 from fixture import World, check, select_cases, until
 
@@ -220,8 +224,8 @@ def decisions_of_people_are_audited(ann: dict[str, str]) -> None:
     same("the target", w.api("audit?action=user_add")["audit"][0]["target"], "vic")
     same(
         "a pipe keeps its columns",
-        w.good("audit", "--action=user_add").splitlines()[1].split()[1:],
-        ["local", "user_add", "ok", "(vic)"],
+        w.good("audit", "--action=user_add").splitlines()[1].split(None, 4)[1:],
+        ["local", "user_add", "ok", "role: viewer, disabled: no, must_change: no (vic)"],
     )
 
 
@@ -522,6 +526,277 @@ def filters_find_active_and_completed_ones() -> None:
     same("with active ones", w.api("transactions?state=all&name=between&total=1&limit=1")["total"], 61)
 
 
+def audited(**query: str) -> list[dict[str, Any]]:
+    """Oldest first."""
+    return list(w.api("audit?limit=1000" + "".join(f"&{k}={quote(v)}" for k, v in query.items()))["audit"][::-1])
+
+
+def changes_of(target: str) -> list[tuple[Any, ...]]:
+    return [
+        (e["action"], e["reason"], e["change"].get("before"), e["change"].get("after"))
+        for e in audited()
+        if e["target"] == target
+    ]
+
+
+def changes_of_access_are_audited_without_secrets() -> None:
+    secrets = [json.loads(w.good("user", "add", "cy", "-r", "hired", "--json"))["one_time_password"]]
+    w.good("user", "set", "cy", "--disable")
+    w.good("user", "set", "cy", "--role=admin", "-r", "promoted")
+    secrets.append(json.loads(w.good("user", "set", "cy", "--reset-password", "--json"))["one_time_password"])
+    w.good("user", "remove", "cy", "-r", "left & gone")
+    new = {"role": "viewer", "disabled": False, "must_change": True}
+    off = new | {"disabled": True}
+    admin = off | {"role": "admin"}
+    same(
+        "a user",
+        changes_of("cy"),
+        [
+            ("user_add", "hired", None, new),
+            ("user_set", None, new, off),
+            ("user_set", "promoted", off, admin),
+            ("user_set", None, admin, admin),
+            ("user_remove", "left & gone", admin, None),
+        ],
+    )
+    table = w.good("audit", "--action=user_set")
+    for text in "disabled: no -> yes", "role: viewer -> admin", "password_reset: yes":
+        same(text, table.count(text), 1)
+
+    token = json.loads(
+        w.good("token", "create", "brief", "--scope=read,service", "--expires=1ms", "-r", "ci", "--json")
+    )
+    until("it is shown as expired", lambda: "expired" in w.good("token", "list"))
+    same("it is refused", ask("stats", None, {"Authorization": "Bearer " + token["token"]})[0].status, 401)
+    same("which is audited", audited(action="denied", actor="nobody")[-1]["target"], "GET /api/v1/stats")
+    w.good("token", "revoke", token["id"], "-r", "over")
+    access = {"id": token["id"], "scopes": ["read", "service"], "expires_at": token["expires_at"]}
+    same("a token", changes_of("brief"), [("token_create", "ci", None, access), ("token_revoke", "over", access, None)])
+
+    for version in "1", "2":
+        w.api("machines", {"name": "ship", "version": version, "steps": [{"name": "a", "action": w.url + "/ok"}]})
+    w.good("machine", "drop", "ship", "--version=1")
+    one, two = {"version": "1"}, {"version": "2"}
+    same(
+        "a machine",
+        changes_of("ship"),
+        [("machine_put", None, None, one), ("machine_put", None, one, two), ("machine_drop", None, one, None)],
+    )
+
+    for path, header in ("/a?key=s3cret-0", "s3cret-1"), ("/b", "s3cret-2"):
+        w.api("topics/news/subscribers", {"subscriber": "mail", "to": w.url + path, "headers": {"X-Key": header}})
+    w.good("topic", "unsubscribe", "news", "mail")
+    a, b = {"to": w.url + "/a"}, {"to": w.url + "/b"}
+    same(
+        "a subscriber",
+        [change[2:] for change in changes_of("news")],
+        [(None, a), (a, b | {"settings_changed": True}), (b, None)],
+    )
+    log = json.dumps(audited())
+    same("secrets", [s for s in (*secrets, token["token"], "s3cret", "argon2", PASSWORD) if s in log], [])
+
+
+def denied_requests_are_entered_or_counted() -> None:
+    viewer, xid = log_in("val", "viewer"), w.begin("guarded")
+    for _ in range(25):
+        same("status", ask(f"transactions/{xid}/rollback", {"reason": PASSWORD}, viewer)[0].status, 403)
+    w.stop()  # in the middle of the period
+    w.start(*FLAGS)
+    *entries, rest = audited(action="denied", actor="val")
+    same(
+        "the entries",
+        [(e["xid"], e["change"]["request"], e["outcome"], e["reason"]) for e in entries],
+        [(xid, f"POST /api/v1/transactions/{xid}/rollback", "denied", None)] * 10,
+    )
+    same("the rest", rest["change"]["omitted"], 15)
+    w.decide(xid, "rollback")
+
+
+def a_new_role_reaches_an_open_stream() -> None:
+    link = http.client.HTTPConnection("127.0.0.1", w.http, timeout=60)
+    link.request("GET", "/api/v1/events", headers=log_in("dee", "viewer"))
+    stream = link.getresponse()
+    w.good("user", "set", "dee", "--role=operator")
+    check("the event", b"event: me\n" in iter(stream.readline, b""))
+    same("its data", stream.readline(), b'data: {"role":"operator"}\n')
+    link.close()
+
+
+def a_replay_is_found_by_what_lists_show() -> None:
+    xid, letters = dead_message('Parcel "B" 77123')
+    w.api(f"dead-letters/{xid}/{letters[0]}/replay", {"reason": "fixed"})
+    digits = xid.split(":")[-1][-8:]
+    for typed in xid, f" {digits} ", "…" + digits, ' parcel "b" 77123', "77123":
+        found_ones = [(e["action"], e["xid"], e["business_key"]) for e in audited(xid=typed)]
+        same(typed, found_ones, [("replay", xid, 'Parcel "B" 77123')])
+    same("a part of a word", audited(xid="arcel"), [])
+    same("by action", audited(action="Replay")[-1]["xid"], xid)
+    w.good("tx", "delete", xid, "-r", "test", "--yes")
+
+
+def connect_agent(application: str, instance: str, resource: str, database: str) -> socket.socket:
+    """An agent that only says hello, as docs/reference/protocol.md describes."""
+    hello = struct.pack(">IBBQ", 0x80000001, 1, 1, 1)
+    for tag, text in (5, application), (6, instance), (1, resource), (63, database + "\t"):
+        hello += struct.pack(">BI", tag, len(text)) + text.encode()
+    link = socket.create_connection(("127.0.0.1", w.agents))
+    link.sendall(b"\0SP\0\0\x30\0\0" + struct.pack(">Q", len(hello)) + hello)
+    until("it is listed", lambda: any(a["instance"] == instance for a in w.api("agents")["agents"]))
+    return link
+
+
+def an_agent_that_has_gone_stays_listed() -> None:
+    def unserved() -> list[dict[str, Any]]:
+        return [u for u in w.api("agents")["unserved"] if u["resource"] == "db-stock"]
+
+    def gone() -> list[dict[str, Any]]:
+        return [a for a in w.api("agents")["gone"] if a["application"] == "stock"]
+
+    second, first = (connect_agent("stock", name, "db-stock", "pg1:5432/Stock") for name in ("s2", "s1"))
+    same("the order", [a["instance"] for a in w.api("agents")["agents"] if a["application"] == "stock"], ["s1", "s2"])
+    first.close()
+    until("one has gone", gone)
+    same("the other serves", unserved(), [])
+    before = datetime.datetime.now(datetime.UTC) - datetime.timedelta(seconds=1)
+    second.close()
+    (row,) = until("nobody serves", unserved)
+    same("the database", (row["database"], row["application"], row["waiting"]), ("pg1:5432/Stock", "stock", 0))
+    check("the time", before < datetime.datetime.fromisoformat(row["since"]) < datetime.datetime.now(datetime.UTC))
+    same("both", [(a["instance"], a["resources"]) for a in gone()], [("s2", ["db-stock"]), ("s1", ["db-stock"])])
+    for command in ("status",), ("agent", "list"):
+        lines = w.good(*command).splitlines()
+        check(command[0], any("pg1:5432/Stock" in x and " stock " in x and row["since"] in x for x in lines), *lines)
+    shown = w.treaty("agent", "show", " PG1:5432/stock ")
+    check("show", shown.returncode == 3 and row["since"] in shown.stdout, shown)
+    with connect_agent("stock", "s2", "db-stock", "pg1:5432/Stock"):
+        same("it is back", (unserved(), [a["instance"] for a in gone()]), ([], ["s1"]))
+
+
+def an_only_key_can_be_taken_back() -> None:
+    def state() -> tuple[bool, int]:
+        keys = w.api("applications/till/keys")
+        return keys["unsigned_allowed"], keys["unsigned_agents"]
+
+    with connect_agent("till", "t1", "db-till", "pg1/till"):
+        same("before", state(), (True, 1))
+        made = w.treaty("key", "create", "till", "--resources=db-*")
+        same("connected agents stay", state(), (False, 1))
+    way_back = shlex.split(made.stderr.split("To undo that: treaty ")[1])
+    check("the way back", "any agent can now connect" in w.good(*way_back, "-r", "too early"))
+    connect_agent("till", "t2", "db-till", "pg1/till").close()
+    access = {"resources": ["db-*"], "own_transactions": False, "expires_at": None}
+    same("audit", changes_of("till"), [("key_create", None, None, access), ("key_revoke", "too early", access, None)])
+    secret = made.stdout.split("secret = ")[1].strip()
+    check("the secret", secret not in json.dumps(audited()))
+
+
+def only_a_participant_that_works_is_healthy() -> None:
+    def health() -> str | None:
+        return next((a["health"] for a in w.api("agents")["agents"] if a["resources"] == [HOTEL]), None)
+
+    xid = w.api("transactions", {"name": "idle"})["xid"]
+    w.api(f"transactions/{xid}/branches", {"mode": "TCC", "confirm": HOTEL + "/ok", "cancel": HOTEL + "/ok"})
+    same("never called", health(), "unknown")
+
+    def run(*actions: str) -> str:
+        steps = [{"name": a, "action": f"{HOTEL}/{a}", "compensation": HOTEL + "/refund"} for a in actions]
+        definition = {"name": "stay", "retry": {"attempts": 0, "interval_ms": 100}, "steps": steps}
+        return str(w.api("sagas", {"definition": definition})["xid"])
+
+    w.answers.update({"/decline": 409, "/refund": 409})
+    await_archive(run("decline"))
+    same("a declined action is an answer", health(), "healthy")
+    stuck = run("ok", "decline")
+    until("it refuses the compensation", lambda: health() == "failing")
+    for _ in range(5):
+        await_archive(run("ok"))
+        same("although its actions succeed", health(), "failing")
+    check("status", "failing or unresponsive" in w.good("status"))
+    until("it needs attention", lambda: stuck in listed("--attention"))
+    check("only that", xid not in listed("--attention") and stuck not in listed("--hung"))
+    del w.answers["/refund"]
+    await_archive(stuck)
+    same("it has recovered", health(), "healthy")
+    w.decide(xid, "rollback")
+    await_archive(xid)
+
+
+def what_is_shown_can_be_pasted() -> None:
+    def captured(database: str) -> str:
+        xid = w.api("transactions", {"name": "pasted"})["xid"]
+        capture = {"installation": "ab", "instance": "1", "database": database}
+        w.api(f"transactions/{xid}/branches", {"mode": "AT", "resource": "db-shop", "capture": capture})
+        return str(xid)
+
+    pooled, direct = captured("bouncer:6432/shop"), captured("pg2:5432/shop")
+    w.answers["/inbox"] = 503
+    for name in "mail", "sms":
+        w.api(f"topics/{name}-out/subscribers", {"subscriber": name, "to": w.url + "/inbox"})
+    mail, sms = (
+        w.api("messages", {"name": "pasted", "submit": True, "deliveries": [{"topic": topic}]})["xid"]
+        for topic in ("mail-out", "sms-out")
+    )
+
+    def paste(*options: str) -> None:
+        for typed, wanted in (
+            (" PG2:5432/Shop ", {pooled, direct}),
+            ("db-shop (pg2:5432/shop)", {pooled, direct}),
+            ("bouncer:6432/shop", {pooled}),
+            ("pg2:5432/sho", set()),
+            ("mail-out → mail", {mail}),
+        ):
+            same(typed, listed("--resource", typed, *options), wanted)
+
+    with connect_agent("shop", "p1", "db-shop", "pg2:5432/shop"):
+        paste()
+        same("in bulk", selected("--resource", "PG2:5432/shop "), {pooled, direct})
+        for xid in pooled, direct:
+            w.decide(xid, "rollback")
+            for action in "pause", "force-complete":
+                w.good("tx", action, xid, "-r", "test", "--yes")
+    del w.answers["/inbox"]
+    await_archive(pooled, direct, mail, sms)
+    paste("--completed")
+    w.stop()
+    w.start(*FLAGS)
+    same("from the index", listed("--completed", "--resource", "bouncer:6432/shop"), {pooled})
+    same("a delivery", listed("--completed", "--resource", "sms-out → sms"), {sms})
+
+
+def selected(*options: str) -> set[str]:
+    preview = json.loads(w.good("tx", "rollback", "--all-matching", "--dry-run", "--json", *options))
+    return {result["xid"] for result in preview["results"]}
+
+
+def a_preview_selects_the_rows_of_its_list() -> None:
+    xids = [w.api("transactions", {"name": "billing run", "application": a})["xid"] for a in "abbbcc"]
+    text = w.good("tx", "rollback", "--all-matching", "--text=billing", "--dry-run")
+    check("each application", "by application: b 3, c 2, a 1\n" in text, text)
+    number = xids[0].split(":")[-1]
+    for typed in number[-4:], f" …{number[-8:]} ", number, xids[0]:
+        rows = listed("--text", typed)
+        check(typed, xids[0] in rows)
+        same(typed, selected("--text", typed), rows)
+
+    # Unattended, four digits may have meant an order.
+    refused = w.treaty("tx", "rollback", "--all-matching", "--text", number[-4:], "-r", "test", "--yes")
+    check("a script", refused.returncode == 2 and "nothing was done" in refused.stderr, refused)
+    job = {"action": "rollback", "filter": {"text": number[-4:]}, "reason": "test"}
+    same("a job without a preview", ask("jobs", job, ann)[0].status, 400)
+    same("it is untouched", w.status(xids[0]), "Begin")
+    w.good("tx", "rollback", "--all-matching", "--text", number[-8:], "-r", "wrong account", "--yes")
+    same("the others", listed("--text=billing"), set(xids[1:]))
+
+    late = w.api("transactions", {"name": "billing run", "timeout_ms": 1})["xid"]
+    for xid in xids[1:]:
+        w.decide(xid, "commit")
+    await_archive(late, *xids)
+    same("rolled back", listed("--completed", "--text=billing", "--status=Rolled back"), {xids[0], late})
+    same("one status", listed("--completed", "--text=billing", "--status=Rollbacked"), {xids[0]})
+    (row,) = csv.DictReader(w.good("export", "transactions", "--text", "…" + number[-8:]).splitlines())
+    check("the CSV", "wrong account" in row["rollback_reason"], row)
+
+
 w.start(*FLAGS)
 ann, bea = log_in("ann", "operator"), log_in("bea", "operator")
 CASES = (
@@ -540,6 +815,15 @@ CASES = (
     *(partial(a_bulk_action_reaches_one_spelling, bea, seed) for seed in range(60)),
     partial(a_stale_skip_takes_no_other_step, bea, backward=False, recovers=False),
     partial(a_stale_skip_takes_no_other_step, bea, backward=True, recovers=True),
+    changes_of_access_are_audited_without_secrets,
+    denied_requests_are_entered_or_counted,
+    a_new_role_reaches_an_open_stream,
+    a_replay_is_found_by_what_lists_show,
+    an_agent_that_has_gone_stays_listed,
+    an_only_key_can_be_taken_back,
+    only_a_participant_that_works_is_healthy,
+    what_is_shown_can_be_pasted,
+    a_preview_selects_the_rows_of_its_list,
 )
 for case in select_cases(CASES, sys.argv[3:]):
     case()

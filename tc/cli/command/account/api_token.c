@@ -2,6 +2,7 @@
 
 #include "base/json.h"
 #include "tc/cli/client.h"
+#include "tc/cli/command/account/expiry.h"
 #include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/secret.h"
@@ -52,7 +53,7 @@ static void print_tokens(struct cli *c, const cJSON *tokens)
 		table_cell(&t, json_string(token, "id"));
 		table_cell(&t, json_string(token, "label"));
 		table_cell(&t, list_of(c, json_member(token, "scopes")));
-		table_cell(&t, when(token, "expires_at"));
+		table_expiry(&t, token);
 		table_cell(&t, when(token, "used_at"));
 		table_cell(&t, json_string(token, "created_by"));
 	}
@@ -81,7 +82,7 @@ int command_token_list(struct cli *c, int argc, char **argv)
 /* ---- create ---- */
 
 struct order {
-	const char *label, *scopes, *expires, *file;
+	const char *label, *scopes, *expires, *file, *reason;
 };
 
 /* "read,operate" as a list. */
@@ -120,6 +121,8 @@ static int put_order(struct buf *body, const struct order *o)
 	put_scopes(&j, o->scopes);
 	if (ms > 0)
 		json_number(&j, "expires_in_ms", ms);
+	if (o->reason)
+		json_text(&j, "reason", bytes_of(o->reason));
 	json_end(&j);
 	return EXIT_OK;
 }
@@ -158,6 +161,7 @@ int command_token_create(struct cli *c, int argc, char **argv)
 		{ "scope", 0, &o.scopes, NULL },
 		{ "expires", 0, &o.expires, NULL },
 		{ "out", 'o', &o.file, NULL },
+		{ "reason", 'r', &o.reason, NULL },
 	};
 	struct args a = { .argc = argc,
 			  .argv = argv,
@@ -192,9 +196,14 @@ int command_token_create(struct cli *c, int argc, char **argv)
 
 int command_token_revoke(struct cli *c, int argc, char **argv)
 {
-	struct args a = {
-		.argc = argc, .argv = argv, .words_min = 1, .words_max = 1
-	};
+	const char *reason = NULL;
+	const struct option options[] = { { "reason", 'r', &reason, NULL } };
+	struct args a = { .argc = argc,
+			  .argv = argv,
+			  .options = options,
+			  .n_options = ARRAY_LEN(options),
+			  .words_min = 1,
+			  .words_max = 1 };
 	struct answer answer;
 	struct url u;
 	int rc;
@@ -203,6 +212,7 @@ int command_token_revoke(struct cli *c, int argc, char **argv)
 		return rc;
 	url_init(&u, c, "/api/v1/tokens");
 	url_segment(&u, a.words[0]);
+	url_param(&u, "reason", reason);
 	u.drop = true;
 	rc = ask(c, &u, NULL, &answer);
 	if (rc == EXIT_OK && c->json) {

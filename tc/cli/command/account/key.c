@@ -2,6 +2,7 @@
 
 #include "base/json.h"
 #include "tc/cli/client.h"
+#include "tc/cli/command/account/expiry.h"
 #include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/table.h"
@@ -74,9 +75,7 @@ static void print_keys(struct cli *c, const cJSON *keys)
 		table_cell(&t, json_string(k, "key_id"));
 		table_cell(&t, json_string(k, "created_at"));
 		table_cell(&t, json_string(k, "created_by"));
-		table_cell(&t, json_is_null(k, "expires_at")
-				       ? BYTES("never")
-				       : json_string(k, "expires_at"));
+		table_expiry(&t, k);
 		table_cell(&t, json_flag(k, "own_transactions") ? BYTES("own")
 								: BYTES("all"));
 		table_cell(&t, resources_of(c, k));
@@ -259,6 +258,13 @@ static int create(struct cli *c, const struct order *o, const struct buf *body,
 		put_file(&c->out, a.json);
 	else if (fd >= 0)
 		(void)unlink(o->file);
+	if (rc == EXIT_OK && !c->json && json_member(a.json, "unsigned"))
+		complain(
+			"this is the first key of %s, so its agents must sign from now on: one without the key file is refused when it next connects or adds a resource. "
+			"To undo that: treaty key revoke %s %.*s --allow-unsigned",
+			o->application, o->application,
+			(int)json_string(a.json, "key_id").len,
+			(const char *)json_string(a.json, "key_id").data);
 	wipe(&a.body);
 	answer_free(&a);
 	return rc;
@@ -302,8 +308,10 @@ int command_key_create(struct cli *c, int argc, char **argv)
 int command_key_revoke(struct cli *c, int argc, char **argv)
 {
 	bool allow_unsigned = false;
+	const char *reason = NULL;
 	const struct option options[] = {
 		{ "allow-unsigned", 0, NULL, &allow_unsigned },
+		{ "reason", 'r', &reason, NULL },
 	};
 	struct args a = { .argc = argc,
 			  .argv = argv,
@@ -320,6 +328,7 @@ int command_key_revoke(struct cli *c, int argc, char **argv)
 	keys_url(&u, c, a.words[0]);
 	url_segment(&u, a.words[1]);
 	url_param(&u, "allow_unsigned", allow_unsigned ? "1" : NULL);
+	url_param(&u, "reason", reason);
 	u.drop = true;
 	rc = ask(c, &u, NULL, &answer);
 	if (rc == EXIT_OK && c->json) {
@@ -331,6 +340,11 @@ int command_key_revoke(struct cli *c, int argc, char **argv)
 			   " of %s revoked; agents that used it are "
 			   "disconnected\n",
 			   a.words[0]);
+		if (json_member(answer.json, "unsigned"))
+			buf_printf(
+				&c->out,
+				"any agent can now connect as %s without a key\n",
+				a.words[0]);
 	}
 	answer_free(&answer);
 	return rc;

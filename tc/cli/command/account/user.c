@@ -99,11 +99,12 @@ static int send(struct cli *c, struct url *u, const struct buf *body,
 
 int command_user_add(struct cli *c, int argc, char **argv)
 {
-	const char *role = "viewer", *password = NULL;
+	const char *role = "viewer", *password = NULL, *reason = NULL;
 	bool given = false;
 	const struct option options[] = {
 		{ "role", 0, &role, NULL },
 		{ "password", 'p', NULL, &given },
+		{ "reason", 'r', &reason, NULL },
 	};
 	struct args a = { .argc = argc,
 			  .argv = argv,
@@ -130,6 +131,8 @@ int command_user_add(struct cli *c, int argc, char **argv)
 	json_text(&j, "role", bytes_of(role));
 	if (password)
 		json_text(&j, "password", bytes_of(password));
+	if (reason)
+		json_text(&j, "reason", bytes_of(reason));
 	json_end(&j);
 	users_url(&u, c, NULL);
 	return send(c, &u, &body, "created");
@@ -144,11 +147,6 @@ struct change {
 
 static int check(const struct change *o)
 {
-	if (!o->reason) {
-		complain("--reason TEXT is required; it is recorded in the "
-			 "audit log");
-		return EXIT_USAGE;
-	}
 	if (o->disable && o->enable) {
 		complain("use --disable or --enable, not both");
 		return EXIT_USAGE;
@@ -172,7 +170,8 @@ static void put_change(struct buf *body, const struct change *o)
 		json_bool(&j, "disabled", o->disable);
 	if (o->reset)
 		json_bool(&j, "reset_password", true);
-	json_text(&j, "reason", bytes_of(o->reason));
+	if (o->reason)
+		json_text(&j, "reason", bytes_of(o->reason));
 	json_end(&j);
 }
 
@@ -211,7 +210,9 @@ int command_user_remove(struct cli *c, int argc, char **argv)
 {
 	bool yes =
 		false; /* it never asks, but scripts pass this to any destructive command */
-	const struct option options[] = { { "yes", 'y', NULL, &yes } };
+	const char *reason = NULL;
+	const struct option options[] = { { "yes", 'y', NULL, &yes },
+					  { "reason", 'r', &reason, NULL } };
 	struct args a = { .argc = argc,
 			  .argv = argv,
 			  .options = options,
@@ -224,6 +225,7 @@ int command_user_remove(struct cli *c, int argc, char **argv)
 	if (!args_begin(c, "user remove", &a, &rc))
 		return rc;
 	users_url(&u, c, a.words[0]);
+	url_param(&u, "reason", reason);
 	u.drop = true;
 	return send(c, &u, NULL, "removed and logged out");
 }

@@ -1,12 +1,14 @@
-#include "tc/cli/commands.h"
+#include "tc/cli/command/monitor/agent.h"
 
+#include "base/bytes.h"
 #include "tc/cli/client.h"
+#include "tc/cli/commands.h"
 #include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/table.h"
 
 /*
- * treaty agent list, show: who is connected, and the origins that are called.
+ * treaty agent list, show: who is connected or has gone, and the origins that are called.
  */
 
 static struct bytes shown_resource(struct cli *c, const cJSON *agent,
@@ -52,32 +54,95 @@ static void cell_ago(struct table *t, const cJSON *agent, const char *member)
 
 static struct bytes state(const cJSON *agent)
 {
+	if (json_member(agent, "health"))
+		return json_string(agent, "health");
+	/* treatyd 0.9.0 */
 	return json_flag(agent, "suspect") ? BYTES("unresponsive")
 	       : json_string(agent, "failing_since").len > 0 ? BYTES("failing")
 							     : BYTES("healthy");
 }
 
-/* What transactions wait for, and nobody has. */
-static void print_missing(struct cli *c, const cJSON *missing)
+static bool is_ill(const cJSON *agent)
+{
+	return json_flag(agent, "suspect") ||
+	       json_string(agent, "failing_since").len > 0;
+}
+
+static void print_unserved(struct cli *c, const cJSON *answer)
 {
 	static const char *const heads[] = { "NO AGENT CONNECTED", "WAITING",
-					     "OVERDUE" };
+					     "OVERDUE", "APPLICATION",
+					     "SINCE" };
+	/* treatyd 0.9.0 has only the second. */
+	const cJSON *all = json_member(answer, json_member(answer, "unserved")
+						       ? "unserved"
+						       : "missing");
 	const cJSON *one;
 	struct table t;
 
-	if (cJSON_GetArraySize(missing) == 0)
+	if (cJSON_GetArraySize(all) == 0)
 		return;
 	table_init(&t, c, heads, ARRAY_LEN(heads));
-	cJSON_ArrayForEach(one, missing)
+	cJSON_ArrayForEach(one, all)
 	{
 		table_noted(&t, json_string(one, "resource"),
 			    json_string(one, "database"));
 		table_count(&t, json_count(one, "waiting"));
 		table_count(&t, json_count(one, "late"));
-		table_row_paint(&t, PAINT_RED);
+		table_cell(&t, json_string(one, "application"));
+		table_cell(&t, json_string(one, "since"));
+		table_row_paint(&t, json_count(one, "waiting") > 0
+					    ? PAINT_RED
+					    : PAINT_YELLOW);
 	}
 	buf_put_char(&c->out, '\n');
 	table_print(&t);
+}
+
+static void print_gone(struct cli *c, const cJSON *gone)
+{
+	static const char *const heads[] = { "DISCONNECTED", "APPLICATION",
+					     "INSTANCE", "RESOURCES" };
+	const cJSON *a;
+	struct table t;
+
+	if (cJSON_GetArraySize(gone) == 0)
+		return;
+	table_init(&t, c, heads, ARRAY_LEN(heads));
+	cJSON_ArrayForEach(a, gone)
+	{
+		table_cell(&t, json_string(a, "gone_at"));
+		table_cell(&t, json_string(a, "application"));
+		table_cell(&t, json_string(a, "instance"));
+		table_cell(&t, resources(c, a));
+	}
+	buf_put_char(&c->out, '\n');
+	table_print(&t);
+}
+
+static void print_trouble(struct cli *c, const cJSON *answer)
+{
+	const cJSON *a;
+	size_t n = 0;
+
+	cJSON_ArrayForEach(a, json_member(answer, "agents")) n += is_ill(a);
+	if (n > 0) {
+		paint(c, PAINT_RED);
+		buf_printf(&c->out,
+			   "%zu %s failing or unresponsive: treaty agent list",
+			   n, n == 1 ? "participant is" : "participants are");
+		paint(c, PAINT_PLAIN);
+		buf_put_char(&c->out, '\n');
+	}
+	print_unserved(c, answer);
+}
+
+int print_agent_trouble(struct cli *c)
+{
+	struct url u;
+
+	url_init(&u, c, "/api/v1/agents");
+	return show_answer(c, &u, print_trouble);
 }
 
 static void print_agents(struct cli *c, const cJSON *answer)
@@ -92,7 +157,8 @@ static void print_agents(struct cli *c, const cJSON *answer)
 
 	if (cJSON_GetArraySize(agents) == 0) {
 		buf_put_text(&c->out, "no agents\n");
-		print_missing(c, json_member(answer, "missing"));
+		print_unserved(c, answer);
+		print_gone(c, json_member(answer, "gone"));
 		return;
 	}
 	table_init(&t, c, heads, ARRAY_LEN(heads));
@@ -115,11 +181,12 @@ static void print_agents(struct cli *c, const cJSON *answer)
 		table_cell(&t, json_string(a, "failing_since").len > 0
 				       ? json_string(a, "last_error")
 				       : BYTES(""));
-		if (!bytes_equal(state(a), BYTES("healthy")))
+		if (is_ill(a))
 			table_row_paint(&t, PAINT_RED);
 	}
 	table_print(&t);
-	print_missing(c, json_member(answer, "missing"));
+	print_unserved(c, answer);
+	print_gone(c, json_member(answer, "gone"));
 }
 
 int command_agent_list(struct cli *c, int argc, char **argv)
@@ -136,18 +203,26 @@ int command_agent_list(struct cli *c, int argc, char **argv)
 
 /* ---- show ---- */
 
-static bool is_meant(const cJSON *agent, struct bytes who)
+/* By anything that the list shows of it. */
+static bool is_meant(struct cli *c, const cJSON *agent, const char *who)
 {
 	static const char *const members[] = { "peer", "application",
 					       "instance", "address" };
 	const cJSON *name;
 
 	for (size_t i = 0; i < ARRAY_LEN(members); i++)
-		if (bytes_equal(json_string(agent, members[i]), who))
+		if (bytes_is_nocase(json_string(agent, members[i]), who))
 			return true;
 	cJSON_ArrayForEach(name, json_member(agent, "resources"))
 	{
-		if (bytes_equal(bytes_of(cJSON_GetStringValue(name)), who))
+		if (bytes_is_nocase(bytes_of(cJSON_GetStringValue(name)),
+				    who) ||
+		    bytes_is_nocase(shown_resource(c, agent, name), who))
+			return true;
+	}
+	cJSON_ArrayForEach(name, json_member(agent, "databases"))
+	{
+		if (bytes_is_nocase(json_string(name, "database"), who))
 			return true;
 	}
 	return false;
@@ -177,13 +252,9 @@ static void line_span(struct cli *c, const char *name, const cJSON *agent,
 	line(c, name, buf_bytes(&text));
 }
 
-static void print_agent(struct cli *c, const cJSON *agent)
+static void print_connection(struct cli *c, const cJSON *agent)
 {
-	const cJSON *name;
-
-	line(c, "peer", json_string(agent, "peer"));
-	line(c, "application", json_string(agent, "application"));
-	line(c, "instance", json_string(agent, "instance"));
+	line(c, "state", state(agent));
 	line(c, "address", json_string(agent, "address"));
 	line(c, "version", json_string(agent, "version"));
 	line(c, "key", json_string(agent, "key_id"));
@@ -201,28 +272,30 @@ static void print_agent(struct cli *c, const cJSON *agent)
 	line(c, "last success", json_string(agent, "last_done_at"));
 	line(c, "last failure", json_string(agent, "last_failed_at"));
 	line(c, "last error", json_string(agent, "last_error"));
+}
+
+static void print_agent(struct cli *c, const cJSON *agent)
+{
+	const cJSON *name;
+
+	line(c, "peer", json_string(agent, "peer"));
+	line(c, "application", json_string(agent, "application"));
+	line(c, "instance", json_string(agent, "instance"));
+	line(c, "disconnected", json_string(agent, "gone_at"));
+	if (!json_member(agent, "gone_at"))
+		print_connection(c, agent);
 	cJSON_ArrayForEach(name, json_member(agent, "resources"))
 		line(c, "resource", shown_resource(c, agent, name));
 }
 
-int command_agent_show(struct cli *c, int argc, char **argv)
+static size_t show_meant(struct cli *c, const cJSON *agents, const char *who)
 {
-	struct args a = {
-		.argc = argc, .argv = argv, .words_min = 1, .words_max = 1
-	};
 	const cJSON *agent;
-	struct answer answer;
 	size_t n = 0;
-	struct url u;
-	int rc;
 
-	if (!args_begin(c, "agent show", &a, &rc))
-		return rc;
-	url_init(&u, c, "/api/v1/agents");
-	rc = ask(c, &u, NULL, &answer);
-	cJSON_ArrayForEach(agent, json_member(answer.json, "agents"))
+	cJSON_ArrayForEach(agent, agents)
 	{
-		if (rc != EXIT_OK || !is_meant(agent, bytes_of(a.words[0])))
+		if (!is_meant(c, agent, who))
 			continue;
 		if (c->json) {
 			put_json_line(c, agent);
@@ -232,11 +305,42 @@ int command_agent_show(struct cli *c, int argc, char **argv)
 		}
 		n++;
 	}
+	return n;
+}
+
+int command_agent_show(struct cli *c, int argc, char **argv)
+{
+	struct args a = {
+		.argc = argc, .argv = argv, .words_min = 1, .words_max = 1
+	};
+	struct answer answer;
+	struct bytes name;
+	const char *who;
+	size_t n = 0;
+	struct url u;
+	int rc;
+
+	if (!args_begin(c, "agent show", &a, &rc))
+		return rc;
+	url_init(&u, c, "/api/v1/agents");
+	rc = ask(c, &u, NULL, &answer);
+	name = bytes_of(a.words[0] + strspn(a.words[0], " \t"));
+	while (name.len > 0 && strchr(" \t", name.data[name.len - 1]))
+		name.len--;
+	who = arena_text(&c->arena, name);
+	if (!who)
+		rc = EXIT_FAILED;
+	if (rc == EXIT_OK)
+		n = show_meant(c, json_member(answer.json, "agents"), who);
+	/* Scripts wait for an agent by the exit status, so one that has gone is no match. */
+	if (rc == EXIT_OK && n == 0 && !c->json)
+		(void)show_meant(c, json_member(answer.json, "gone"), who);
 	answer_free(&answer);
 	if (rc != EXIT_OK || n > 0)
 		return rc;
-	complain("no agent or HTTP participant matches %s; see treaty agent "
-		 "list",
-		 a.words[0]);
+	complain(
+		"no connected agent or HTTP participant matches %s; see treaty agent "
+		"list",
+		a.words[0]);
 	return EXIT_NOT_FOUND;
 }

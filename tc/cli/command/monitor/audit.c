@@ -11,11 +11,72 @@
  * treaty audit: what operators did, newest first.
  */
 
+static void put_change_value(struct buf *out, const cJSON *value)
+{
+	const cJSON *item;
+
+	if (cJSON_IsString(value))
+		buf_put_text(out, cJSON_GetStringValue(value));
+	else if (cJSON_IsBool(value))
+		buf_put_text(out, cJSON_IsTrue(value) ? "yes" : "no");
+	else if (cJSON_IsNumber(value))
+		buf_printf(out, "%.0f", cJSON_GetNumberValue(value));
+	else if (!cJSON_IsArray(value))
+		buf_put_text(out, "none");
+	cJSON_ArrayForEach(item, value)
+	{
+		buf_put_text(out, item == value->child ? "" : " ");
+		buf_put(out, bytes_of(cJSON_GetStringValue(item)));
+	}
+}
+
+/* `old` may be NULL. */
+static void put_change_member(struct buf *out, const cJSON *old,
+			      const cJSON *member)
+{
+	buf_printf(out, "%s%s: ", out->len ? ", " : "", member->string);
+	if (old) {
+		put_change_value(out, old);
+		buf_put_text(out, " -> ");
+	}
+	put_change_value(out, member);
+}
+
+/* "role: viewer -> admin"; of something that was created or removed, all its members. */
+static struct bytes change_summary(struct cli *c, const cJSON *entry)
+{
+	static const char *const notes[] = { "key_id", "subscriber",
+					     "password_reset", "unsigned",
+					     "omitted" };
+	const cJSON *change = json_member(entry, "change"), *member;
+	const cJSON *before = json_member(change, "before");
+	const cJSON *after = json_member(change, "after");
+	const cJSON *shown = after ? after : before;
+	struct buf text;
+
+	buf_init(&text, &c->arena.as_mem);
+	for (size_t i = 0; i < ARRAY_LEN(notes); i++)
+		if (json_member(change, notes[i]))
+			put_change_member(&text, NULL,
+					  json_member(change, notes[i]));
+	cJSON_ArrayForEach(member, shown)
+	{
+		const cJSON *old =
+			after ? json_member(before, member->string) : NULL;
+
+		if (!cJSON_Compare(old, member, true))
+			put_change_member(&text, old, member);
+	}
+	if (buf_error(&text) != OK)
+		c->out.error = E_NOMEM;
+	return buf_bytes(&text);
+}
+
 static void print_audit(struct cli *c, const cJSON *answer)
 {
-	static const char *const heads[] = { "TIME",  "ACTOR",  "ACTION",
-					     "XID",   "BRANCH", "OUTCOME",
-					     "REASON" };
+	static const char *const heads[] = { "TIME",   "ACTOR",  "ACTION",
+					     "XID",    "BRANCH", "OUTCOME",
+					     "REASON", "CHANGE" };
 	const cJSON *entries = json_member(answer, "audit"), *e;
 	struct table t;
 
@@ -26,10 +87,12 @@ static void print_audit(struct cli *c, const cJSON *answer)
 		table_cell(&t, json_string(e, "actor"));
 		table_noted(&t, json_string(e, "action"),
 			    json_string(e, "target"));
-		table_cell(&t, json_string(e, "xid"));
+		table_xid(&t, json_string(e, "xid"),
+			  json_string(e, "business_key"));
 		table_cell(&t, json_string(e, "branch"));
 		table_cell(&t, json_string(e, "outcome"));
 		table_cell(&t, json_string(e, "reason"));
+		table_cell(&t, change_summary(c, e));
 		if (!json_flag(e, "done"))
 			table_row_paint(&t, PAINT_YELLOW);
 	}
@@ -56,7 +119,8 @@ static void print_changes(struct cli *c, const cJSON *answer)
 			put_safe(&c->out, text);
 		}
 		buf_put_char(&c->out, '\n');
-		if (json_member(change, "changes")) {
+		if (json_member(change, "changes") &&
+		    !json_member(change, "name")) {
 			order_print(c, e);
 		} else if (cJSON_IsObject(change)) {
 			buf_put_text(&c->out, "  ");

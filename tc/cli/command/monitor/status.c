@@ -1,6 +1,7 @@
 #include "tc/cli/commands.h"
 
 #include "tc/cli/client.h"
+#include "tc/cli/command/monitor/agent.h"
 #include "tc/cli/command/monitor/incident.h"
 #include "tc/cli/command/monitor/latency.h"
 #include "tc/cli/help.h"
@@ -286,7 +287,9 @@ int command_status(struct cli *c, int argc, char **argv)
 	answer_free(&a);
 	if (rc == EXIT_OK && !c->json)
 		rc = print_latencies(c);
-	return rc == EXIT_OK && !c->json ? print_unfinished(c) : rc;
+	if (rc == EXIT_OK && !c->json)
+		rc = print_unfinished(c);
+	return rc == EXIT_OK && !c->json ? print_agent_trouble(c) : rc;
 }
 
 int command_ping(struct cli *c, int argc, char **argv)

@@ -431,6 +431,33 @@ static int make_dry_run(struct cli_job *job, const struct order *o,
 	return job->id ? follow_job(job, "dry run") : EXIT_FAILED;
 }
 
+static void print_applications_matched(struct cli *c, const cJSON *job)
+{
+	const cJSON *all = json_member(job, "applications"), *one;
+	const char *between = "by application: ";
+
+	cJSON_ArrayForEach(one, all)
+	{
+		const struct bytes name = json_string(one, "application");
+
+		buf_put_text(&c->out, between);
+		put_safe(&c->out, json_is_null(one, "application")
+					  ? BYTES("(other)")
+				  : name.len > 0 ? name
+						 : BYTES("(none)"));
+		buf_printf(&c->out, " %" PRIu64, json_count(one, "matched"));
+		between = ", ";
+	}
+	if (cJSON_GetArraySize(all) > 0)
+		buf_put_char(&c->out, '\n');
+	if (json_count(job, "by_digits") > 0)
+		buf_printf(
+			&c->out,
+			"matched only by the last digits of the xid: %" PRIu64
+			"\n",
+			json_count(job, "by_digits"));
+}
+
 static int print_selection(struct cli_job *job)
 {
 	static const char *const heads[] = { "XID", "STATUS", "NAME" };
@@ -463,6 +490,7 @@ static int print_selection(struct cli_job *job)
 			   "these are the first %" PRIu64 " of %" PRIu64
 			   " matches (see --limit)\n",
 			   matched, job_count(job, "total"));
+	print_applications_matched(c, job->state.json);
 	print_present_counts(c, job->state.json);
 	return EXIT_OK;
 }
@@ -472,6 +500,13 @@ static int confirm_job(struct cli_job *job, struct order *o)
 	struct buf question;
 	int rc;
 
+	/* Nobody reads the preview of a script, whose "4711" may have meant an order. */
+	if (o->yes && job_count(job, "by_digits") > 0 &&
+	    strcmp(o->what, "retry") != 0) {
+		complain(
+			"--text also matches the last digits of an xid; nothing was done, so omit --yes, give at least 6 digits of the xid, or use --business-key");
+		return EXIT_USAGE;
+	}
 	buf_init(&question, &o->cli->arena.as_mem);
 	if (job_count(job, "refused") > 0)
 		buf_printf(&question, "%" PRIu64 " would be refused. ",

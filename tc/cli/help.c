@@ -12,40 +12,43 @@
 	"  --dry-run           show what would change, and do nothing\n"       \
 	"  -y, --yes           do not ask for confirmation\n"
 
-#define FILTER_HELP                                                                   \
-	"  --hung              only those that need attention\n"                      \
-	"  --needs-attention   same as --hung\n"                                      \
-	"  --late              only overdue ones: phase two has taken\n"              \
-	"                      longer than late_after\n"                              \
-	"  --overdue           same as --late\n"                                      \
-	"  --stopped           only paused ones\n"                                    \
-	"  --paused            same as --stopped\n"                                   \
-	"  --in-doubt          only those in doubt during a hold\n"                   \
-	"  --status STATUS     a name such as RollbackRetrying, or a code\n"          \
-	"  --kind plain|message|saga\n"                                               \
-	"  --mode AT|TCC|XA|SAGA|MSG  with a branch in this mode\n"                   \
-	"  --application NAME  begun by this application\n"                           \
-	"  --resource ID       with a branch or saga step on this resource\n"         \
-	"  --name NAME         with this name\n"                                      \
-	"  --business-key TEXT  with this business key\n"                             \
-	"  --text TEXT         with this text in the name, application or\n"          \
-	"                      business key, or these last digits of the xid\n"       \
-	"  --error TEXT        with this text in the last error or rollback reason\n" \
-	"  --min-age SPAN      at least this old: 500ms, 30s, 5m, 2h, 1d\n"           \
-	"  --older-than SPAN   same as --min-age\n"                                   \
-	"  --max-age SPAN      at most this old\n"                                    \
-	"  --newer-than SPAN   same as --max-age\n"                                   \
-	"  --incident ID       only those of this incident (treaty status)\n"         \
-	"  --since TIME        begun at or after this time: 10s or 2h ago, 14:30,\n"  \
-	"                      yesterday, 2026-03-01, 2026-03-01T14:30:00Z\n"         \
+#define FILTER_HELP                                                                       \
+	"  --hung              only those that need attention\n"                          \
+	"  --needs-attention   same as --hung\n"                                          \
+	"  --late              only overdue ones: phase two has taken\n"                  \
+	"                      longer than late_after\n"                                  \
+	"  --overdue           same as --late\n"                                          \
+	"  --attention         only those that are --hung or --late\n"                    \
+	"  --stopped           only paused ones\n"                                        \
+	"  --paused            same as --stopped\n"                                       \
+	"  --in-doubt          only those in doubt during a hold\n"                       \
+	"  --status STATUS     a name such as RollbackRetrying, or a code; rolled-back\n" \
+	"                      includes timeouts\n"                                       \
+	"  --kind plain|message|saga\n"                                                   \
+	"  --mode AT|TCC|XA|SAGA|MSG  with a branch in this mode\n"                       \
+	"  --application NAME  begun by this application\n"                               \
+	"  --resource ID       with a branch or saga step on this resource or database\n" \
+	"  --name NAME         with this name\n"                                          \
+	"  --business-key TEXT  with this business key\n"                                 \
+	"  --text TEXT         with this text in the name, application or\n"              \
+	"                      business key, or these last digits of the xid\n"           \
+	"  --error TEXT        with this text in the last error or rollback reason\n"     \
+	"  --min-age SPAN      at least this old: 500ms, 30s, 5m, 2h, 1d\n"               \
+	"  --older-than SPAN   same as --min-age\n"                                       \
+	"  --max-age SPAN      at most this old\n"                                        \
+	"  --newer-than SPAN   same as --max-age\n"                                       \
+	"  --incident ID       only those of this incident (treaty status)\n"             \
+	"  --since TIME        begun at or after this time: 10s or 2h ago, 14:30,\n"      \
+	"                      yesterday, 2026-03-01, 2026-03-01T14:30:00Z\n"             \
 	"  --until TIME        begun before this time\n"
 
-#define AUDIT_HELP                                                                  \
-	"  --actor ACTOR       only this actor, such as alice or \"token ci\"\n"    \
-	"  --action ACTION     only this action: retry, resolve, login, …\n"      \
-	"  --xid XID           only this transaction (for jobs, see its history)\n" \
-	"  --since TIME        at or after this time: 10s or 2h ago, 14:30,\n"      \
-	"                      yesterday, 2026-03-01, 2026-03-01T14:30:00Z\n"       \
+#define AUDIT_HELP                                                                         \
+	"  --actor ACTOR       only this actor, such as alice or \"token ci\"\n"           \
+	"  --action ACTION     only this action: retry, replay, denied, login, …\n"      \
+	"  --xid XID           only this transaction: its xid, the last digits of that,\n" \
+	"                      or its business key (for jobs, see its history)\n"          \
+	"  --since TIME        at or after this time: 10s or 2h ago, 14:30,\n"             \
+	"                      yesterday, 2026-03-01, 2026-03-01T14:30:00Z\n"              \
 	"  --until TIME        before this time\n"
 
 #define EXPORT_HELP                                                                 \
@@ -509,15 +512,16 @@ static const struct {
 	  "\n"
 	  "List connected agents and HTTP participants.\n"
 	  "\n"
-	  "The state is healthy, failing (all recent commands failed; the last error is\n"
-	  "shown) or unresponsive. WAITING counts the transactions that wait for the\n"
-	  "agent's resources. A second table lists resources that have waiting\n"
-	  "transactions but no agent.\n" },
-	{ "agent show", "usage: treaty agent show NAME\n"
-			"\n"
-			"Show an agent's details. NAME is a peer, application, "
-			"instance, address or\n"
-			"resource.\n" },
+	  "The state is healthy, unknown (it has not answered a command yet), failing (the\n"
+	  "last error is shown) or unresponsive. WAITING counts the transactions that wait\n"
+	  "for the agent's resources. Further tables list the resources without an agent,\n"
+	  "and the agents that disconnected in the last 24 hours.\n" },
+	{ "agent show",
+	  "usage: treaty agent show NAME\n"
+	  "\n"
+	  "Show an agent's details. NAME is a peer, application, "
+	  "instance, address or\n"
+	  "resource. Exits with 3 if none is connected, and then shows those that were.\n" },
 	{ "agent run",
 	  "usage: treaty agent [run] --database URL --coordinator ADDRESS [OPTION …]\n"
 	  "\n"
@@ -535,13 +539,13 @@ static const struct {
 	  "  --check-config      validate the settings and exit\n"
 	  "\n"
 	  "Exit status: 0 after SIGTERM or SIGINT; 2 if the settings are wrong.\n" },
-	{ "audit", "usage: treaty audit [OPTION …]\n"
-		   "\n"
-		   "Show the audit log, newest entry first.\n"
-		   "\n" AUDIT_HELP
-		   "  --changes           also show what each action changed\n"
-		   "  -n, --limit N       page size, up to 1000 (default: 50)\n"
-		   "  --before ID         show the next page\n" },
+	{ "audit",
+	  "usage: treaty audit [OPTION …]\n"
+	  "\n"
+	  "Show the audit log, newest entry first.\n"
+	  "\n" AUDIT_HELP "  --changes           show each change in full\n"
+	  "  -n, --limit N       page size, up to 1000 (default: 50)\n"
+	  "  --before ID         show the next page\n" },
 	{ "find",
 	  "usage: treaty find TEXT [OPTION …]\n"
 	  "\n"
@@ -621,7 +625,8 @@ static const struct {
 	  "\n"
 	  "  --role ROLE         viewer, operator or admin (default: viewer)\n"
 	  "  -p, --password      prompt for a password, or read it from "
-	  "stdin\n" },
+	  "stdin\n"
+	  "  -r, --reason TEXT   reason for the audit log\n" },
 	{ "user set",
 	  "usage: treaty user set NAME [OPTION …]\n"
 	  "\n"
@@ -632,12 +637,14 @@ static const struct {
 	  "  --enable            allow logins again\n"
 	  "  --reset-password    issue a one-time password and end the user's "
 	  "sessions\n"
-	  "  -r, --reason TEXT   reason for the audit log (required)\n" },
+	  "  -r, --reason TEXT   reason for the audit log\n" },
 	{ "user remove",
-	  "usage: treaty user remove NAME\n"
+	  "usage: treaty user remove NAME [--reason TEXT]\n"
 	  "\n"
 	  "Remove a user and end their sessions. Tokens that "
 	  "they created stay valid.\n"
+	  "\n"
+	  "  -r, --reason TEXT   reason for the audit log\n"
 	  "\n"
 	  "For a single sign-on user, oidc:NAME, this only ends the sessions. The last\n"
 	  "admin cannot be removed, disabled or given another role.\n" },
@@ -655,11 +662,14 @@ static const struct {
 	  "  --expires SPAN      lifetime, such as 30d; at most a year "
 	  "(default: never)\n"
 	  "  -o, --out FILE      write the token to this file (mode 600)\n"
+	  "  -r, --reason TEXT   reason for the audit log\n"
 	  "\n"
 	  "The token is alone on stdout. --out replaces the file's contents.\n" },
-	{ "token revoke", "usage: treaty token revoke ID\n"
+	{ "token revoke", "usage: treaty token revoke ID [--reason TEXT]\n"
 			  "\n"
-			  "Revoke an API token, with immediate effect.\n" },
+			  "Revoke an API token, with immediate effect.\n"
+			  "\n"
+			  "  -r, --reason TEXT   reason for the audit log\n" },
 	{ "webhook test", "usage: treaty webhook test\n"
 			  "\n"
 			  "Send a test alert to webhook_url. Prints the "
@@ -736,13 +746,10 @@ static const struct {
 	{ "key create",
 	  "usage: treaty key create APPLICATION [OPTION …]\n"
 	  "\n"
-	  "Create an application key. Once an application has a key, its "
-	  "agents must\n"
-	  "authenticate with one. The secret is shown only once. An "
-	  "application has at\n"
-	  "most two keys; to rotate, create the second, deploy it to every "
-	  "process, then\n"
-	  "revoke the first.\n"
+	  "Create an application key. Once an application has a key, an agent without one\n"
+	  "is refused when it next connects; key revoke --allow-unsigned undoes that. The\n"
+	  "secret is shown only once. An application has at most two keys; to rotate,\n"
+	  "create the second, deploy it to every process, then revoke the first.\n"
 	  "\n"
 	  "  -o, --out FILE      write the key to this file (mode 600)\n"
 	  "  --resources LIST    allow only these resources: db1,msg:*\n"
@@ -760,7 +767,7 @@ static const struct {
 	  "--own-transactions it also inspects only its own transactions, and reports only\n"
 	  "its own branches.\n" },
 	{ "key revoke",
-	  "usage: treaty key revoke APPLICATION KEY [--allow-unsigned]\n"
+	  "usage: treaty key revoke APPLICATION KEY [OPTION …]\n"
 	  "\n"
 	  "Revoke an application key. Agents that use it are disconnected "
 	  "immediately.\n"
@@ -769,6 +776,7 @@ static const struct {
 	  "  --allow-unsigned    revoke even the last key; any agent can then "
 	  "act as\n"
 	  "                      this application\n"
+	  "  -r, --reason TEXT   reason for the audit log\n"
 	  "\n"
 	  "While agents_auth is optional, the last key needs --allow-unsigned.\n" },
 	{ "store backup",

@@ -1,6 +1,5 @@
 #include "tc/core/core_view.h"
 
-#include "base/credential.h"
 #include "base/decimal.h"
 #include "tc/core/database_waits.h"
 #include "tc/core/deadlock/deadlock.h"
@@ -11,15 +10,6 @@
  * Who holds what, who waits for whom, and who is there: for people. Nothing
  * here changes anything.
  */
-
-static size_t length(const struct list *head)
-{
-	size_t n = 0;
-
-	LIST_EACH(node, head)
-		n++;
-	return n;
-}
 
 /* ---- locks ---- */
 
@@ -103,7 +93,8 @@ static bool is_wanted(const struct lock_filter *f, const struct branch *b)
 	if (b->gtx->party.number == f->after_gtx && b->id <= f->after_branch)
 		return false;
 	return f->resource.len == 0 ||
-	       credential_equal(f->resource, b->job.lane->resource->name);
+	       resource_matches(&(struct gtx_filter){ .resource = f->resource },
+				b->job.lane->resource);
 }
 
 /* Its keys in the queue for hot rows appear as one lock of branch 0, while they are waited for. */
@@ -417,52 +408,4 @@ void core_prepared_holders(const struct core *c, uint64_t now_ms,
 				return;
 		}
 	}
-}
-
-/* ---- peers ---- */
-
-static bool count_one(void *ctx, struct bytes name)
-{
-	(void)name;
-	++*(size_t *)ctx;
-	return true;
-}
-
-void core_peers(const struct core *c, bool (*each)(void *ctx, struct peer_view),
-		void *ctx)
-{
-	const struct map *all = &c->peers.by_id;
-
-	for (struct map_node *n = map_next(all, NULL); n;
-	     n = map_next(all, n)) {
-		const struct peer *p = CONTAINER_OF(n, struct peer, by_id);
-		struct peer_view v = {
-			.peer = p->id,
-			.url = peer_is_url(p->id),
-			.application = p->application,
-			.instance = p->instance,
-			.n_in_flight = p->n_in_flight,
-			.n_queued = length(&p->queue),
-			.suspect = p->suspect,
-			.done_wall_ms = p->health.done_wall_ms,
-			.failed_wall_ms = p->health.failed_wall_ms,
-			.failing_wall_ms = p->health.failing_wall_ms,
-			.last_error = p->health.error,
-		};
-
-		peer_resources(p, count_one, &v.n_resources);
-		if (!each(ctx, v))
-			return;
-	}
-}
-
-int core_peer_resources(const struct core *c, uint64_t peer,
-			bool (*each)(void *ctx, struct bytes name), void *ctx)
-{
-	const struct peer *p = peers_find(&c->peers, peer);
-
-	if (!p)
-		return E_NOTFOUND;
-	peer_resources(p, each, ctx);
-	return OK;
 }

@@ -37,6 +37,17 @@ static struct peer_view view_of_peer(const struct core *c, const struct peer *p)
 	return v;
 }
 
+void core_peers(const struct core *c, bool (*each)(void *ctx, struct peer_view),
+		void *ctx)
+{
+	const struct map *all = &c->peers.by_id;
+
+	for (struct map_node *n = map_next(all, NULL); n; n = map_next(all, n))
+		if (!each(ctx,
+			  view_of_peer(c, CONTAINER_OF(n, struct peer, by_id))))
+			return;
+}
+
 void core_gone_peers(const struct core *c, uint64_t wall_ms,
 		     bool (*each)(void *ctx, struct peer_view), void *ctx)
 {
@@ -49,6 +60,21 @@ void core_gone_peers(const struct core *c, uint64_t wall_ms,
 		    !each(ctx, view_of_peer(c, p)))
 			return;
 	}
+}
+
+int core_peer_resources(const struct core *c, uint64_t peer,
+			bool (*each)(void *ctx, struct bytes name), void *ctx)
+{
+	const struct peer *p = peers_find(&c->peers, peer);
+
+	for (struct list *node = c->peers.gone.next;
+	     !p && node != &c->peers.gone; node = node->next)
+		if (CONTAINER_OF(node, struct peer, of_gone)->id == peer)
+			p = CONTAINER_OF(node, struct peer, of_gone);
+	if (!p)
+		return E_NOTFOUND;
+	peer_resources(p, each, ctx);
+	return OK;
 }
 
 void core_resources_named(const struct core *c, const struct gtx_filter *filter,

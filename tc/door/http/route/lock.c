@@ -74,7 +74,7 @@ static const char *take(void *ctx, struct target_param p)
 		return query_limit(p.value, &q->limit) ? NULL
 						       : QUERY_LIMIT_WANTED;
 	if (bytes_equal(p.name, BYTES("resource")))
-		q->filter.resource = p.value;
+		q->filter.resource = http_trim(p.value);
 	else if (bytes_equal(p.name, BYTES("key")))
 		q->key = p.value;
 	else

@@ -1,5 +1,5 @@
 #include "undo/plan.h"
-#include "undo/typed_value.h"
+#include "undo/repair/typed_value.h"
 
 /*
  * Undoes an UPDATE column by column, for the tables of the setting undo_columns. The row's

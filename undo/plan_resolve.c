@@ -1,7 +1,7 @@
 #include "base/hash.h"
 #include "undo/json.h"
 #include "undo/plan.h"
-#include "undo/typed_value.h"
+#include "undo/repair/typed_value.h"
 
 #include <cjson/cJSON.h>
 #include <inttypes.h>

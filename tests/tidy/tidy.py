@@ -30,7 +30,7 @@ ARROW = {
     "base/wire": ["base/wire", "base"],
     "sqlparse": ["sqlparse", "base"],
     "undo": ["undo", "base"],
-    "undo/preview.c": ["undo", "base/wire/capture.h", "base"],
+    "undo/repair/preview.c": ["undo", "base/wire/capture.h", "base"],
     "rm-agent/session": ["rm-agent/session", "base/wire", "base"],
     "base/myclient": ["base/myclient", "base"],
     "base/net": ["base/net", "base"],
@@ -64,7 +64,7 @@ ARROW = {
     "tc/store/remote/my": ["tc/store/remote/my", "tc/store/remote/*", "base/myclient",
                            *STORE_TOP],
     # the HTTP door shows what the store's archive keeps, and previews resolutions
-    "tc/door": ["tc/door", "tc/store/store.h", "undo/preview.h", *CORE_API,
+    "tc/door": ["tc/door", "tc/store/store.h", "undo/repair/preview.h", *CORE_API,
                 "tc/console/console.h", "tc/auth", "base/net", "base/wire", "base"],
     "tc/console": ["tc/console", "base"],
     "tc/host": ["tc/host", "base/net", "tc/door", "tc/store", "tc/auth", *CORE_API, "base/wire/orphan.h", "base"],

@@ -6,7 +6,7 @@
 #include "rm-agent/at/resource/migration.h"
 #include "rm-agent/at/text/server.h"
 #include "rm-agent/db/encoding.h"
-#include "undo/typed_value.h"
+#include "undo/repair/typed_value.h"
 
 #include <strings.h>
 

@@ -464,7 +464,7 @@ static struct branch_view view_of_branch(const struct core *c,
 	}
 
 	if (branch_locks(b)) {
-		v.lock_keys = branch_locks(b)->keys;
+		v.lock_keys = lock_set_shown(branch_locks(b));
 		v.n_lock_keys = branch_locks(b)->n;
 	}
 	return v;

@@ -24,7 +24,8 @@ struct loss {
 static bool find_key(const struct branch *b, struct bytes key, size_t *at)
 {
 	for (size_t i = 0; b->locks && i < b->locks->n; i++)
-		if (bytes_equal(b->locks->keys[i], key)) {
+		if (bytes_equal(b->locks->keys[i], key) ||
+		    bytes_equal(lock_set_shown(b->locks)[i], key)) {
 			*at = i;
 			return true;
 		}
@@ -97,7 +98,7 @@ static const struct bytes *released_with(struct core *c, const struct branch *b,
 static int stage_loss(struct core *c, const struct request *rq, struct loss *l)
 {
 	struct branch *b = l->branch;
-	struct bytes key = b->locks->keys[l->at];
+	struct bytes key = lock_set_shown(b->locks)[l->at];
 	const bool shared = lock_set_shares(b->locks, l->at);
 	struct branch_record r = branch_record(b);
 

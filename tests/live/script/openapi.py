@@ -339,7 +339,7 @@ class Agent:
                 return answer
 
     def serve(self):
-        detail = {"rows": [{"table": "t", "key": {"id": 1}, "now": {"a": 2}}]}
+        detail = {"rows": [{"table": "stock", "key": {"id": 1}, "columns": [{"name": "n", "type": "int", "now": "2"}]}]}
         try:
             while True:
                 kind, number, command = self.receive()
@@ -476,8 +476,10 @@ def dirty():
     call("rollback", {}, 200, xid=xid)
     wait_for("a dirty branch", is_hung(xid))
     look(xid)
-    call("resolve", dict(say["undo"], resolution="values", values={
-        "a": "b" * 20000}), "limit_reached", xid=xid, branch=branch)
+    row = {"table": "stock", "key": {"id": 1}, "choice": "values", "values": {"n": "9,940"}}
+    for values, answer in (({"choice": "keep", "a": "b" * 20000}, "limit_reached"),
+                           ({"rows": []}, "resolution_incomplete"), ({"rows": [row]}, "value_refused")):
+        call("resolve", dict(say["undo"], resolution="values", values=values), answer, xid=xid, branch=branch)
     call("resolve", say["undo"], "branch_not_found", xid=xid, branch="99")
     agents = call("listAgents", expect=200).json["agents"]
     if not [a for a in agents if a["instance"] == "0123456789abcdef" and
@@ -642,6 +644,8 @@ def messages():
     for delay_ms, answer in ((3600000, 200), (0, "wrong_state")):
         later = call("message", {"name": "m", "submit": True, "deliveries": [
             {"to": world.url + "/ok", "deliver_after_ms": delay_ms}]}, 201)
+        if delay_ms:
+            stale("cancelMessage", WHY, later.json["xid"])
         call("cancelMessage", {"why": "paid"}, answer, xid=later.json["xid"])
     call("cancelMessage", {}, "transaction_not_found", xid=world.kept)
     call("showMessage", expect="transaction_not_found", xid=world.kept)

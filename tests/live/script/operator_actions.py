@@ -72,7 +72,7 @@ def test_an_operator_cancels_a_scheduled_message():
         ([{"to": w.url + "/now"}, later], "remaining", "Committed"),
     ):
         xid = send(*deliveries)
-        until("only the reminder is left", lambda: w.api("messages/" + xid)["next_due"] == "delivery")
+        until("only the reminder is left", lambda xid=xid: w.api("messages/" + xid)["next_due"] == "delivery")
         check_equal("the offer", w.api("messages/" + xid)["can_cancel"], offer)
         preview = act(f"messages/{xid}/cancel?dry_run=1", remaining=offer == "remaining")
         check_equal("after the dry run", w.api("messages/" + xid)["can_cancel"], offer)

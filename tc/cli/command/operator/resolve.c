@@ -15,7 +15,7 @@
 #include "tc/cli/say.h"
 #include "tc/cli/send.h"
 #include "tc/cli/turn.h"
-#include "undo/preview.h"
+#include "undo/repair/preview.h"
 
 /*
  * treaty tx resolve. An agent's branch is resolved by its agent, through the coordinator.

@@ -6,7 +6,7 @@
 #include "tc/door/http/reply.h"
 #include "tc/door/http/transaction.h"
 #include "tc/door/http/view.h"
-#include "undo/preview.h"
+#include "undo/repair/preview.h"
 
 /*
  * What an operator does to a transaction.

@@ -1,5 +1,5 @@
-#ifndef UNDO_PREVIEW_H
-#define UNDO_PREVIEW_H
+#ifndef UNDO_REPAIR_PREVIEW_H
+#define UNDO_REPAIR_PREVIEW_H
 
 /*
  * Computes what an operator's resolution of dirty rows will write, and what else the rollback

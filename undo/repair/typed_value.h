@@ -1,5 +1,5 @@
-#ifndef UNDO_TYPED_VALUE_H
-#define UNDO_TYPED_VALUE_H
+#ifndef UNDO_REPAIR_TYPED_VALUE_H
+#define UNDO_REPAIR_TYPED_VALUE_H
 
 /*
  * Decides whether a column holds a value that an operator has typed.

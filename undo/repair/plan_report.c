@@ -4,7 +4,7 @@
 #include "undo/plan.h"
 
 /*
- * Adds to a report of dirty rows what a preview needs (undo/preview.h): when the rows were read,
+ * Adds to a report of dirty rows what a preview needs (undo/repair/preview.h): when the rows were read,
  * the rows that the undo restores whatever the operator chooses, and the columns' types.
  */
 

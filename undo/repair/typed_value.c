@@ -1,4 +1,4 @@
-#include "undo/typed_value.h"
+#include "undo/repair/typed_value.h"
 
 #include "base/bytes.h"
 #include "base/json.h"

@@ -1,4 +1,4 @@
-#include "undo/preview.h"
+#include "undo/repair/preview.h"
 
 #include "base/hash.h"
 #include "base/json.h"
@@ -7,7 +7,7 @@
 #include "base/wire/capture.h"
 #include "undo/decimal.h"
 #include "undo/json.h"
-#include "undo/typed_value.h"
+#include "undo/repair/typed_value.h"
 
 #define BRANCHES_MAX 20 /* other branches that are listed */
 #define LOCKS_MAX    10 /* rows that are listed for each */

@@ -10,7 +10,7 @@
  * or a URL, and parsing removes passwords from argv.
  */
 
-#include "base/setting.h"
+#include "base/conf/setting.h"
 
 #include <treaty/at.h>
 

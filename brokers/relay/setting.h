@@ -6,7 +6,7 @@
  * one table for the head of the file and one for its sections.
  */
 
-#include "base/setting.h"
+#include "base/conf/setting.h"
 
 struct relay_setting {
 	const char *value;  /* the default; NULL: it must be given */

@@ -6,7 +6,7 @@
  * the shipped treaty.conf and the checks all come out of it.
  */
 
-#include "base/setting.h"
+#include "base/conf/setting.h"
 #include "tc/host/config.h"
 
 extern const struct setting settings[];

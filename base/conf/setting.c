@@ -1,4 +1,4 @@
-#include "base/setting.h"
+#include "base/conf/setting.h"
 
 #include "base/log.h"
 

@@ -1,5 +1,5 @@
-#ifndef BASE_SETTING_H
-#define BASE_SETTING_H
+#ifndef BASE_CONF_SETTING_H
+#define BASE_CONF_SETTING_H
 
 /*
  * Parses and prints the values of settings. A program describes each of its

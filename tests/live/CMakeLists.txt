@@ -166,6 +166,8 @@ live_script(find ${treatyd} ${treaty})
 live_script(cli_select ${treatyd} ${treaty})
 live_page(search_docs docs/operate/console.md 4)
 live_script(cli_lost ${treatyd} ${treaty})
+live_script(operator_actions ${treatyd} ${treaty})
+live_script(lock_names ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(cli_group ${treaty})
 live_script(cli_bench ${treatyd} ${treaty})
 

@@ -87,7 +87,7 @@ void core_resources_named(const struct core *c, const struct gtx_filter *filter,
 		const struct resource *r =
 			CONTAINER_OF(n, struct resource, by_name);
 
-		if (match_resource(filter, bytes_of(r->database))) {
+		if (resource_matches(filter, r)) {
 			buf_put(ids, r->name);
 			buf_put_char(ids, '\0');
 		}

@@ -749,6 +749,7 @@ def what_is_shown_can_be_pasted() -> None:
 
     with connect_agent("shop", "p1", "db-shop", "pg2:5432/shop"):
         paste()
+        same("in a search", found(quote(" pg2:5432/shop")), [(direct, "resource"), (pooled, "resource")])
         same("in bulk", selected("--resource", "PG2:5432/shop "), {pooled, direct})
         for xid in pooled, direct:
             w.decide(xid, "rollback")

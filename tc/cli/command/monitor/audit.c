@@ -120,7 +120,7 @@ static void print_changes(struct cli *c, const cJSON *answer)
 		}
 		buf_put_char(&c->out, '\n');
 		if (json_member(change, "changes") &&
-		    !json_member(change, "name")) {
+		    (!json_is_null(e, "xid") || !json_member(change, "name"))) {
 			order_print(c, e);
 		} else if (cJSON_IsObject(change)) {
 			buf_put_text(&c->out, "  ");

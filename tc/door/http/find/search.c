@@ -13,6 +13,8 @@
  * After the transaction that q names by its xid or number, the search takes the passes
  * below in turn. Each is a list of its own that leaves out what the earlier ones gave.
  *
+ * A text that names a resource which treatyd knows is looked for there, in place of in errors.
+ *
  * A cursor is PASS-NUMBER: in which pass to continue, and below which number.
  */
 
@@ -82,6 +84,17 @@ static bool can_end_an_xid(struct bytes text)
 	return text.len >= MATCH_DIGITS_MIN && text.len < 19;
 }
 
+static bool is_resource(const struct door_port *port, struct arena *arena,
+			struct bytes text)
+{
+	const struct gtx_filter filter = { .resource = text };
+	struct buf ids;
+
+	buf_init(&ids, &arena->as_mem);
+	core_resources_named(port->core(port->ctx), &filter, &ids);
+	return ids.len > 0;
+}
+
 static void plan_search(struct search_state *s, const struct door_port *port,
 			struct arena *arena)
 {
@@ -94,20 +107,25 @@ static void plan_search(struct search_state *s, const struct door_port *port,
 	s->filters[BY_DIGITS].digits = s->text;
 	s->filters[BY_TEXT].text = s->text;
 	s->filters[BY_BRANCH].branch = s->number;
-	s->filters[BY_ERROR].error = s->text;
+	if (is_resource(port, arena, s->text))
+		s->filters[BY_ERROR].resource = s->text;
+	else
+		s->filters[BY_ERROR].error = s->text;
 	for (size_t i = 0; i < SEARCH_PASSES; i++) {
 		struct tx_cursor *c = &s->cursors[i];
 
-		*c = (struct tx_cursor){ .port = port,
-					 .filter = s->filters[i],
-					 .unfinished = true,
-					 .finished = true,
-					 .matched = pass_names[i],
-					 .except_number = s->number,
-					 .except = s->filters,
-					 .n_except = i < BY_BRANCH
-							     ? i
-							     : BY_BRANCH };
+		*c = (struct tx_cursor){
+			.port = port,
+			.filter = s->filters[i],
+			.unfinished = true,
+			.finished = true,
+			.matched = s->filters[i].resource.len > 0
+					   ? "resource"
+					   : pass_names[i],
+			.except_number = s->number,
+			.except = s->filters,
+			.n_except = i < BY_BRANCH ? i : BY_BRANCH
+		};
 		c->filter.limit = s->limit;
 		c->filter.after = i == s->pass ? s->after : 0;
 		tx_cursor_init(c, &arena->as_mem);

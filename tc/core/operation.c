@@ -6,7 +6,6 @@
 #include "tc/core/database_waits.h"
 #include "tc/core/hold.h"
 #include "tc/core/model.h"
-#include "tc/core/operate/audit.h"
 #include "tc/core/parts/sentence.h"
 #include "tc/core/request.h"
 #include "tc/core/rows.h"

@@ -42,6 +42,11 @@ MUST_CHECK int operation_note(struct core *c, struct answer *a,
 /* "keep the current rows", for the history and for previews. */
 const char *resolution_words(enum resolution r);
 
+/* Stages the audit entry, when the request's effects are staged and not yet applied. Check fx_ok(). */
+void audit_stage(struct core *c, const struct request *rq,
+		 const struct answer *a, struct bytes actor,
+		 struct bytes reason);
+
 /* Why, and who: for the history. Cut; in the step's arena or borrowed. */
 struct bytes request_why(struct core *c, const struct request *rq);
 

@@ -1,8 +1,14 @@
-#include "tc/core/operate/audit.h"
+#include "tc/core/operation.h"
 
 #include "base/credential.h"
 #include "tc/core/model.h"
 #include "tc/core/parts/document.h"
+
+/*
+ * Builds the audit entry of a request to the core. Its detail is the answer's .change, plus
+ * what only the log needs: the business key, or the state of a machine or subscriber before
+ * and after. Headers and the query of a URL may be secrets, and are left out.
+ */
 
 static const char *action_name(enum request_type type)
 {

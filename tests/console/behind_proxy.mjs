@@ -12,6 +12,7 @@ import { join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
 import { Browser, login, text } from './browser.mjs';
+import { Repairs } from './repairs.mjs';
 import { folderOf, freePort, stop, until, World } from './world.mjs';
 
 const [out, treatyd, proxy, cli, shots, servers] = process.argv.slice(2).map((p) => resolve(p));
@@ -119,7 +120,7 @@ async function repairInConsole(page, lang, xid) {
 	await page.locator('dialog textarea').fill('refund');
 	await page.locator('dialog button[type=submit]:enabled').waitFor();
 	assert.deepEqual(await page.locator('dialog .dirty-row', { hasText: 'id = 1' }).locator('td:last-child').allInnerTexts(),
-		['1005.00', ...['3', 'charged', LATER].map((value) => `${value} ${WORDS[lang].kept}`)]);
+		['1005.00 +60.00', ...['3', 'charged', LATER].map((value) => `${value} ${WORDS[lang].kept}`)]);
 	await show(page, `repair-${lang}`);
 	await page.locator('dialog button[type=submit]').click();
 	await expectRepaired(xid, 3, 'charged');
@@ -210,6 +211,9 @@ async function seeWaitersUnderCapture(pages) {
 		assert.equal(await text(page, 'section:has(#held) tbody a'), 'committed');
 		assert.equal(await page.locator('.empty.good').count(), 0);
 		await show(page, `no-agent-${lang}`);
+		await web.go(page, '/agents', 'section:has(#gone) time', `proxy-gone-${lang}`);
+		for (const section of ['gone', 'missing'])
+			for (const part of ['billing', direct.host]) assert.ok((await text(page, `section:has(#${section}) tbody`)).includes(part));
 	}
 }
 
@@ -222,6 +226,7 @@ try {
 	web = new Browser(world.base, folderOf(shots));
 	await web.launch(out);
 	const pages = new Map();
+	const repairs = new Repairs(world, web, sql.bind(null, direct), sql.bind(null, proxied));
 	for (const lang of ['en', 'zh']) {
 		const page = await web.open(lang, 'light', { viewport: { width: 1280, height: 800 } });
 		await page.goto(`${world.base}/console/account`);
@@ -235,6 +240,7 @@ try {
 		await repairInConsole(page, lang, xid);
 		await seeStatements(page, lang, xid);
 		await web.picture(page, `proxy-archived-${lang}`);
+		await repairs.run(page, lang);
 		pages.set(lang, page);
 	}
 	await seeWaitersUnderCapture(pages);

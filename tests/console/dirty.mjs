@@ -30,9 +30,7 @@ async function repair(world, web, lang, colours, way, left, account) {
 	// The difference: what was, what the branch left, what is there now.
 	const cells = page.locator('.difference tr.outside td');
 	await cells.first().waitFor();
-	assert.deepEqual(await cells.allInnerTexts().then((t) => t.map((c) => c.replace(/\s*\(.*\)$/s, ''))), [
-		'10000', '9940', '77', '137', // the last gives back the difference
-	]);
+	assert.deepEqual(await cells.allInnerTexts().then((t) => t.map((c) => c.replace(/\s*\(.*\)$/s, ''))), ['10000', '9940', '77']);
 	await web.picture(page, `dirty-${lang}`);
 	await web.audit(page, 'a dirty checkout');
 
@@ -46,6 +44,7 @@ async function repair(world, web, lang, colours, way, left, account) {
 	assert.ok(await verb.isDisabled(), 'nothing was decided yet');
 	await page.locator('dialog .choice input').nth(way).check();
 	await page.locator('dialog .plan li').first().waitFor();
+	assert.match(await page.locator('dialog .reverted').first().innerText(), new RegExp(`^${left} `));
 	assert.equal(await world.balance(user), 77, 'a dry run changes nothing');
 	await web.picture(page, `dirty-resolve-${lang}`);
 	await web.audit(page, 'the decision about a dirty row');

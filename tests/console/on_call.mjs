@@ -11,6 +11,7 @@ import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join, resolve } from 'node:path';
+import { checkActions } from './actions.mjs';
 import { Browser, login, text } from './browser.mjs';
 import { folderOf, freePort, until, World } from './world.mjs';
 
@@ -330,6 +331,11 @@ try {
 	await hostileText(page);
 	await cancelJob(page);
 	await searchFurther(page, order);
+	for (const lang of ['en', 'zh']) {
+		const own = await enter(lang, zone);
+		await checkActions(world, web, own, lang);
+		await own.context().close();
+	}
 	assert.deepEqual(web.problems, []);
 	console.log(`${web.pictures} pictures in ${shots}, ${web.audited} pages audited`);
 } finally {

@@ -15,7 +15,7 @@ import { resolve } from 'node:path';
 import { answerSteps } from './answer_step.mjs';
 import { Browser, login, text } from './browser.mjs';
 import { repairDirty } from './dirty.mjs';
-import { firstLogin, makeUsers, roles, sessionEnds } from './people.mjs';
+import { changeAccess, firstLogin, makeUsers, roles, sessionEnds } from './people.mjs';
 import { makeThings, holdAndWait } from './things.mjs';
 import { folderOf, stop, until, World } from './world.mjs';
 
@@ -236,6 +236,7 @@ async function stopAndResume(page, xid) {
 	web.expected = true; // the browser tells of the 409, too
 	await verb.click();
 	await page.locator('dialog .changed').waitFor();
+	await page.locator('dialog .changed button').waitFor(); // with the fresh preview
 	web.expected = false;
 	assert.ok(await verb.isDisabled());
 	await web.picture(page, 'changed-en');
@@ -395,6 +396,7 @@ try {
 	await stopAndResume(boss, things.busy);
 	await answerSteps(world, web, boss);
 	await batch(boss);
+	await changeAccess(world, web, boss, people);
 	await sessionEnds(world, web, boss, admin);
 	await boss.context().close();
 	if (services.length > 0) await repairDirty(world, web, services, people.operator);

@@ -71,6 +71,8 @@ export async function makeUsers(world, web, admin) {
 	await page.locator('section:has(#tokens) tbody tr', { hasText: 'ci' }).waitFor();
 	await page.locator('section:has(#applications) button.primary').click();
 	await page.locator('dialog input[type=text]').first().fill('till');
+	await page.locator('dialog .notice', { hasText: 'cannot connect without a key' }).waitFor();
+	await web.picture(page, 'first-key-en');
 	await page.locator('dialog button[type=submit]').click();
 	await page.locator('dialog .secret').first().waitFor();
 	assert.equal(await page.locator('dialog .secret').count(), 2); // its id, its secret
@@ -131,6 +133,50 @@ export async function roles(world, web, things, people) {
 	await page.locator('form.card').waitFor();
 	assert.equal((await page.evaluate(async () => (await fetch('/api/v1/me')).status)), 401);
 	await page.context().close();
+}
+
+/* Each change takes a reason, has the effect that its dialog names, and is in the audit log with its values. */
+export async function changeAccess(world, web, page, people) {
+	const confirm = async (reason) => {
+		await page.locator('dialog textarea').fill(reason);
+		await page.locator('dialog button[type=submit]').click();
+	};
+	const viewer = await web.open('zh', 'light');
+	await viewer.goto(`${world.base}/`);
+	await login(viewer, ...people.viewer);
+	await viewer.locator('.flow.live').waitFor();
+	await world.api('tokens', { label: 'old', scopes: ['read'], expires_in_ms: 1 });
+
+	await web.go(page, '/access', 'section.sub tbody tr');
+	await page.locator('section:has(#tokens) tr', { hasText: 'old' }).locator('.badge', { hasText: 'Expired' }).waitFor();
+	await page.getByRole('button', { name: 'Change the role of viewer1' }).click();
+	await page.locator('dialog .choice input').last().check();
+	await confirm('on call');
+	await viewer.locator('nav a[href$="/access"]').click();
+	await viewer.locator('section:has(#users) button.primary').click();
+	await viewer.locator('dialog input[type=text]').fill('张三');
+	web.expected = true;
+	await viewer.keyboard.press('Enter');
+	assert.match(await text(viewer, 'dialog [role=alert] .mono'), /用户名/);
+	web.expected = false;
+
+	await page.locator('section.sub', { hasText: 'till' }).getByRole('button', { name: 'Revoke' }).click();
+	assert.match(await text(page, 'dialog'), /disconnected immediately.*only key of till/s);
+	assert.ok(await page.locator('dialog button[type=submit]').isDisabled());
+	await page.locator('dialog input[type=checkbox]').check();
+	await web.picture(page, 'revoke-only-key-en');
+	await confirm('the till is sold');
+	await page.locator('dialog').waitFor({ state: 'detached' });
+	assert.deepEqual((await world.api('applications/till/keys')).keys, []);
+
+	await web.go(page, '/audit', 'tbody tr', 'audit-changes-en');
+	for (const [entry, shown] of [
+		['on call', /Role: viewer → admin/], ['the till is sold', /without a key: allowed/], ['Create token', /Scopes: read/],
+		['Denied request', /viewer1.*Permission denied/s],
+	])
+		assert.match(await page.locator('tbody tr', { hasText: entry }).first().innerText(), shown);
+	await web.go(viewer, '/audit', 'tbody tr', 'audit-changes-zh');
+	await viewer.context().close();
 }
 
 /* A session that ends while one looks: the login comes, and then the same page. */

@@ -68,6 +68,7 @@ export class World {
 		this.targets = []; // URLs that treatyd may call, besides the participant
 		this.said = ''; // what treatyd wrote to stderr
 		this.refusing = true; // /fickle refuses until it is told not to
+		this.down = false; // /fickle fails instead
 		this.refused = ''; // the last body that /refuse got
 		this.deaf = false; // the webhook's receiver takes nothing
 		this.participant = createServer((request, response) => {
@@ -77,7 +78,7 @@ export class World {
 				const path = new URL(request.url, 'http://x').pathname;
 				if (path === '/refuse') this.refused = body;
 				const no = path === '/refuse' || (path === '/fickle' && this.refusing);
-				const status = no ? 409 : path === '/busy' || (path === '/hook' && this.deaf) ? 500 : 200;
+				const status = path === '/fickle' && this.down ? 500 : no ? 409 : path === '/busy' || (path === '/hook' && this.deaf) ? 500 : 200;
 				response.writeHead(status, { 'Content-Type': 'application/json' });
 				response.end(status === 200
 					? '{"big":9007199254740993}' : '{"error":"short","message":"not enough"}');

@@ -132,6 +132,12 @@ function Flow() {
 
 function Person({ me }: { me: Me }) {
 	const [error, setError] = useState<string | undefined>();
+	// An admin may change the role at any time.
+	const { data: now } = useLive<Me>('me', { on: ['me'] });
+	useEffect(() => {
+		const known = session.get();
+		if (now && known?.name === now.name && known.role !== now.role) session.set({ ...known, role: now.role, may: now.may });
+	}, [now]);
 	return (
 		<>
 			<Link class="person" to={urlOf(['account'])} title={`${t('account')}: ${me.name}`}>

@@ -12,6 +12,7 @@ import { parseJson, writeJson } from './lib/json';
 import { may, session, type Me, type Power } from './lib/session';
 import { store, useStore } from './lib/store';
 import type { Acted } from './lib/types';
+import { ResolutionPreview } from './rows';
 import { ErrorBox } from './ui';
 
 /* Said to those who do not see the page change; one thing at a time. */
@@ -125,18 +126,19 @@ export function Frame({ title, busy, onSubmit, onClose, children }: {
 }
 
 /* Not focused where something is to be chosen before. */
-export function Reason({ value, onInput, focus = true }: {
+export function Reason({ value, onInput, focus = true, optional = false }: {
 	value: string;
 	onInput: (text: string) => void;
 	focus?: boolean;
+	optional?: boolean;
 }) {
 	return (
 		<label class="field">
-			<span>{t('reason')}</span>
+			<span>{t(optional ? 'reason.optional' : 'reason')}</span>
 			<textarea
 				rows={2}
 				maxLength={1000}
-				required
+				required={!optional}
 				autofocus={focus}
 				value={value}
 				onInput={(e) => onInput(e.currentTarget.value)}
@@ -182,26 +184,29 @@ export function usePlan<T extends object>(path: string, body: object | null): {
 	error?: Problem;
 	again: () => void;
 } {
-	const [plan, setPlan] = useState<{ looking: boolean; answer?: T; error?: Problem }>({ looking: false });
+	const [plan, setPlan] = useState<{ of?: string; answer?: T; error?: Problem }>({});
 	const [round, setRound] = useState(0);
 	const text = body && writeJson(body);
+	const of = `${round} ${path} ${text}`;
 	useEffect(() => {
-		if (text === null) return setPlan({ looking: false });
+		if (text === null) return setPlan({});
 		let gone = false;
-		setPlan((old) => ({ ...old, looking: true, error: undefined }));
 		// While somebody types, not for every letter.
 		const timer = setTimeout(() => {
 			send<T>('POST', withQuery(path, { dry_run: '1' }), parseJson(text)).then(
-				(answer) => gone || setPlan({ looking: false, answer }),
-				(e) => gone || setPlan({ looking: false, error: asProblem(e) }),
+				(answer) => gone || setPlan({ of, answer }),
+				(e) => gone || setPlan({ of, error: asProblem(e) }),
 			);
 		}, PAUSE_MS);
 		return () => {
 			gone = true;
 			clearTimeout(timer);
 		};
-	}, [path, text, round]);
-	return { ...plan, again: useCallback(() => setRound((n) => n + 1), []) };
+	}, [of]);
+	// Derived, so that the preview of another body never counts, not even for one render.
+	const looking = text !== null && plan.of !== of;
+	const again = useCallback(() => setRound((n) => n + 1), []);
+	return { looking, answer: plan.answer, error: plan.of === of ? plan.error : undefined, again };
 }
 
 export function Warnings({ texts }: { texts: string[] }) {
@@ -219,15 +224,20 @@ export function warningsOf(answer: Acted | undefined): string[] {
 	return (answer?.change?.warnings ?? []).map((text) => said(text).replace(/^./, (first) => first.toUpperCase()));
 }
 
-function Changes({ plan }: { plan: Plan }) {
+function Changes({ plan, statuses }: { plan: Plan; statuses: boolean }) {
 	const change = plan.answer?.change;
+	const preview = plan.answer?.preview;
+	// The preview opens with this sentence, and adds the rows.
+	const lines = change?.changes.filter((text) => !preview || !text.startsWith('the rest of the transaction ')) ?? [];
 	const before = change?.before?.status;
 	const after = change?.after?.status;
+	if (plan.error) return null;
 	return (
 		<div class="plan" aria-live="polite" aria-busy={plan.looking}>
 			<h3>{t('plan')}</h3>
-			{!change && !plan.error && <p class="quiet">{plan.looking ? t('loading') : t('plan.choose')}</p>}
-			{before && after && before !== after && (
+			{!change && <p class="quiet">{plan.looking ? t('loading') : t('plan.choose')}</p>}
+			{preview && <ResolutionPreview preview={preview} />}
+			{statuses && before && after && before !== after && (
 				<p>
 					{word('status', before)} → <strong>{word('status', after)}</strong>
 				</p>
@@ -235,18 +245,19 @@ function Changes({ plan }: { plan: Plan }) {
 			<Warnings texts={warningsOf(plan.answer)} />
 			{change && (
 				<ul>
-					{change.changes.map((text) => (
+					{lines.map((text) => (
 						<li class="wrap">{said(text)}</li>
 					))}
-					{change.changes.length === 0 && <li>{t('plan.nothing')}</li>}
+					{lines.length === 0 && <li>{t('plan.nothing')}</li>}
 				</ul>
 			)}
 		</div>
 	);
 }
 
-/* It is not any more what was shown. */
-function Changed({ error, again }: { error: Problem; again: () => void }) {
+/* The action was refused, and the preview is a fresh one. It takes a click of its own to
+ * go on, so that a double click cannot confirm a preview that nobody has read. */
+function Changed({ error, onSeen }: { error: Problem; onSeen?: () => void }) {
 	const now = error.body.transaction_status ?? error.body.status_now;
 	return (
 		<div class="notice warn changed" role="alert">
@@ -254,22 +265,27 @@ function Changed({ error, again }: { error: Problem; again: () => void }) {
 				<strong>{t('problem.changed')}</strong>
 				{typeof now === 'string' && ` ${t('changed.now', { status: word('status', now) })}`}
 			</p>
-			{error.detail && <p class="mono wrap">{said(error.detail)}</p>}
-			<button type="button" onClick={again}>
-				{t('look.again')}
-			</button>
+			<p>{t('changed.explain')}</p>
+			{onSeen && (
+				<button type="button" onClick={onSeen}>
+					{t('changed.seen')}
+				</button>
+			)}
 		</div>
 	);
 }
 
-export function ActDialog({ title, explain, verb, danger, path, body = {}, extra, onClose }: {
+export function ActDialog({ title, explain, verb, danger, path, body = {}, extra, below, statuses = true, onChanged, onClose }: {
 	title: string;
 	explain?: string;
 	verb: string;
 	danger?: boolean;
 	path: string;
 	body?: object | null; /* null: something is still to be chosen */
-	extra?: ComponentChildren;
+	extra?: ComponentChildren | ((plan: Plan) => ComponentChildren);
+	below?: ComponentChildren; /* the preview */
+	onChanged?: () => void; /* the body may rest on an old state */
+	statuses?: boolean; /* false: their names would mislead, as "commit failed" does for a delivery */
 	onClose: (done: boolean) => void;
 }) {
 	const plan = usePlan<Acted>(path, body);
@@ -281,6 +297,12 @@ export function ActDialog({ title, explain, verb, danger, path, body = {}, extra
 		setError(undefined);
 		plan.again();
 	};
+	const stale = [plan.error, error].find((problem) => problem?.code === 'changed');
+	useEffect(() => {
+		if (!stale) return;
+		setError(stale);
+		onChanged?.();
+	}, [stale]);
 	const act = async () => {
 		setBusy(true);
 		setError(undefined);
@@ -293,21 +315,24 @@ export function ActDialog({ title, explain, verb, danger, path, body = {}, extra
 			announced.set(`${title}: ${word('status', done.status)}`);
 			onClose(true);
 		} catch (e) {
+			const problem = asProblem(e);
 			setBusy(false);
-			setError(asProblem(e));
+			setError(problem);
+			if (problem.code === 'changed') plan.again();
 		}
 	};
 	const ready = body !== null && !plan.looking && !!plan.answer && error?.code !== 'changed';
 	return (
 		<Frame title={title} busy={busy} onSubmit={() => void act()} onClose={() => onClose(false)}>
 			{explain && <p>{explain}</p>}
-			{extra}
-			<Changes plan={plan} />
+			{typeof extra === 'function' ? extra(plan) : extra}
+			<Changes plan={plan} statuses={statuses} />
 			{plan.error && <ErrorBox error={plan.error} retry={again} />}
+			{below}
 			<div class="foot">
 				<Reason value={reason} onInput={setReason} focus={chosen} />
 				{error?.code === 'changed' ? (
-					<Changed error={error} again={again} />
+					<Changed error={error} onSeen={plan.answer && !plan.looking ? () => setError(undefined) : undefined} />
 				) : (
 					error && <ErrorBox error={error} />
 				)}

@@ -1,14 +1,11 @@
 /* A graph as SVG; what a run has done is in its colours, and in words below. */
 import { t, word, type Key } from './i18n';
+import { cut } from './lib/format';
 import { curve, labelAt, layout, NODE_H, NODE_W } from './lib/layered';
 import type { Graph, Visit } from './lib/machine';
 
 const PAD = 16;
 export const FITS = 0.7; /* drawn so small, if it is then all to be seen */
-
-function cut(text: string, most: number): string {
-	return text.length > most ? `${text.slice(0, most - 1)}…` : text;
-}
 
 export function GraphView({ graph, visits, taken, label }: {
 	graph: Graph;
@@ -59,7 +56,7 @@ export function GraphView({ graph, visits, taken, label }: {
 							<path d={curve(wire)} marker-end={`url(#arrow-${is})`} />
 							{edge.label && (
 								<text x={x} y={y + 3.5} text-anchor="middle">
-									{edge.label === '*' ? t(`edge.any.${edge.kind === 'catch' ? 'error' : 'choice'}`) : cut(edge.label, 14)}
+									{edge.label === '*' ? t(`edge.any.${edge.kind === 'catch' ? 'error' : 'choice'}`) : cut(edge.label, 8.5)}
 								</text>
 							)}
 						</g>
@@ -83,14 +80,14 @@ export function GraphView({ graph, visits, taken, label }: {
 							</title>
 							<rect width={NODE_W} height={NODE_H} rx={node.type === 'Choice' ? 22 : 7} />
 							<text class="name" x={NODE_W / 2} y={node.note || visit ? 19 : 28} text-anchor="middle">
-								{cut(node.label, 20)}
+								{cut(node.label, 12.6)}
 							</text>
 							{(visit || node.note) && (
 								<text class="note" x={NODE_W / 2} y={36} text-anchor="middle">
 									{visit
 										? t(`node.${visit.state}` as Key) +
 											(visit.attempts > 1 ? ` · ${t('attempts.n', { n: visit.attempts })}` : '')
-										: cut(node.note, 26)}
+										: cut(node.note, 14.5)}
 								</text>
 							)}
 						</g>

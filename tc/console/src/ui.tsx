@@ -11,13 +11,14 @@ import type { Live } from './lib/live';
 import { hanging, stuck } from './lib/pulse';
 import { arrived, Link, urlOf } from './lib/router';
 import { useStore } from './lib/store';
+import type { RefusedValue } from './lib/types';
 import { setTheme, theme, type Theme } from './lib/theme';
 
 export type Tone = 'good' | 'bad' | 'warn' | 'info' | 'mute';
 
 export function toneOfStatus(status: string, hung: boolean): Tone {
 	if (hung || /Unretryable|Failed$|STOP|^refused$|^failed$/.test(status)) return 'bad';
-	if (/Retry|Timeout(?!Rollbacked$)|^unknown$/.test(status)) return 'warn';
+	if (/Retry|Timeout(?!Rollbacked$)|^unknown$|^abandoned$/.test(status)) return 'warn';
 	if (/Committed$|RDONLY|PhaseOne_Done|^done$|^succeeded$/.test(status)) return 'good';
 	if (/Rollbacked$|Finished|^compensated$|^skipped$|^dropped$/.test(status)) return 'mute';
 	return 'info';
@@ -136,14 +137,19 @@ export function sentence(error: Problem): string {
 	return hasKey(key) ? t(key) : t('problem.http', { status: error.status });
 }
 
+export function refusal({ column, type, why }: RefusedValue): string {
+	return t('refused', { column: type ? `${column} (${type})` : column, why: word('refused', why) });
+}
+
 export function ErrorBox({ error, retry }: { error: Problem; retry?: () => void }) {
+	const refused = error.body.refused as RefusedValue | undefined;
 	return (
 		<div class="notice bad" role="alert">
 			<p>
 				<strong>{sentence(error)}</strong>
 			</p>
-			{error.detail && <p class="mono wrap">{said(error.detail)}</p>}
-			{retry && (
+			{refused ? <p class="wrap">{refusal(refused)}</p> : error.detail && <p class="mono wrap">{said(error.detail)}</p>}
+			{retry && !refused && (
 				<button type="button" onClick={retry}>
 					{t('again')}
 				</button>

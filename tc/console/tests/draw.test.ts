@@ -5,9 +5,10 @@ import { graphOf, graphOfPath, taken, visits } from '../src/lib/machine';
 import { canGiveBack } from '../src/lib/revert';
 import { laneOf, tickStep, timeline, toneOf } from '../src/lib/timeline';
 import type { Branch, Line, PathEntry, Run, TxDetail, Wait } from '../src/lib/types';
-import { differenceOf, keyText, previews, resolution, valueText } from '../src/pages/dirty';
+import { differenceOf, resolution } from '../src/pages/dirty';
 import { branchWays, nextOf, troubleOf, waysOf } from '../src/pages/tx-acts';
 import { arrowsOf } from '../src/pages/waits';
+import { rowName, valueText } from '../src/rows';
 
 const edge = (from: string, to: string): EdgeIn => ({ from, to });
 
@@ -236,18 +237,9 @@ const DIRTY = {
 	}],
 };
 
-test('the preview shows what the chosen way writes', () => {
-	const updated = { ...DIRTY.rows[0], back: { balance: '107' } };
-	const d = { dirty: 1, rows: [updated] } as never;
-	const edits = { 0: { balance: { text: '5', isNull: false } } };
-	const balance = (way: Parameters<typeof previews>[0]) => (previews(way, d, edits, {})[0] as Map<string, unknown>).get('balance');
-	assert.deepEqual((['give_back', 'use_undo', 'keep_current', 'values'] as const).map(balance), ['107', '100', undefined, '5']);
-	assert.deepEqual(previews('use_undo', { dirty: 1, rows: [{ ...updated, before: 'absent' }] } as never, {}, {}), ['absent']);
-});
-
 test('a decision names the rows that were seen', () => {
 	const d = differenceOf(DIRTY as never)!;
-	assert.equal(keyText(d.rows[0]), 'id = 1');
+	assert.equal(rowName(d.rows[0]), 'public.wallet (id = 1)');
 	const truncated = differenceOf({ ...DIRTY, dirty: '300' } as never)!;
 	for (const way of ['use_undo', 'keep_current'] as const) assert.deepEqual(resolution(way, truncated, {}), { resolution: way });
 	assert.deepEqual(resolution('use_undo', { ...truncated, seen: '5c' }, {}), { resolution: 'use_undo', seen: '5c' });
@@ -256,12 +248,13 @@ test('a decision names the rows that were seen', () => {
 		rows: [{ table: 'public.wallet', key: { id: '1' }, seen: '9f' }],
 	});
 	assert.deepEqual(
-		resolution('values', d, { 0: { balance: { text: '107', isNull: false }, note: { text: '', isNull: true } } }),
+		resolution('values', d, { 'public.wallet (id = 1)': { balance: { text: '107', isNull: false }, note: { text: '', isNull: true } } }),
 		{
 			resolution: 'values',
 			values: { rows: [{ table: 'public.wallet', key: { id: '1' }, seen: '9f', choice: 'values', values: { balance: '107' } }] },
 		},
 	);
+	assert.match(JSON.stringify(resolution('values', d, { 'public.wallet (id = 1)': { note: { text: 'NULL', isNull: false } } })), /"note":"NULL"/);
 	assert.equal(canGiveBack(d), false); // of an older agent
 	const back = { dirty: 1, rows: [{ ...DIRTY.rows[0], back: { balance: '107' } }] } as never;
 	assert.equal(canGiveBack(back), true);
@@ -290,7 +283,7 @@ test('what can be done depends on where it is', () => {
 	assert.equal(waysOf(tx({ status: 'Begin', kind: 'message', check: 'http://x' }))[0], 'retry');
 	assert.equal(waysOf(tx({ kind: 'saga', hung: true }))[0], 'forward');
 	assert.equal(waysOf(tx({ kind: 'saga' }))[0], 'compensate');
-	assert.deepEqual(waysOf(tx({ kind: 'saga', hung: true, status: 'RollbackFailed' })).slice(0, 2), ['undo', 'skip']);
+	assert.deepEqual(waysOf(tx({ kind: 'saga', hung: true, status: 'RollbackFailed', can_skip: 'compensation' })).slice(0, 2), ['undo', 'skip-undo']);
 	assert.equal(waysOf(tx({ kind: 'saga', status: 'RollbackRetrying' }))[0], 'undo');
 	assert.equal(waysOf(tx({ kind: 'saga', status: 'Rollbacking' }))[0], 'stop');
 	assert.deepEqual(branchWays(tx({ status: 'Begin' }), branch({})), []);

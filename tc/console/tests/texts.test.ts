@@ -91,6 +91,8 @@ test('what the coordinator says is Chinese in Chinese', () => {
 		['saga begun: machine buy version 1.0, business key a b', 'Saga 开始：状态机 buy 版本 1.0，业务键 a b'],
 		['the saga engine could not proceed: asking seata:shop#group to compensate the saga',
 			'Saga 引擎无法继续：通知 seata:shop#group 补偿该 Saga'],
+		['timeout: nobody answered in time', 'timeout：未及时得到答复'],
+		['short: not enough', 'short: not enough'],
 		['what a participant says', 'what a participant says'],
 	]) {
 		assert.equal(said(text, 'zh'), chinese);

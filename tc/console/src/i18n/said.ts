@@ -5,6 +5,7 @@
  * History lines and errors are stored as text, so a store of 0.1.0 or 0.2.0 holds that
  * release's wording. Where a pattern has two spellings, the second is that one.
  */
+import { instant } from '../lib/format';
 import type { Branch, Line } from '../lib/types';
 import { hasKey, language, translate, type Lang } from './index';
 
@@ -29,6 +30,7 @@ const WORDS: Record<string, string> = {
 	'restore the before image': '恢复前镜像', 'keep the current rows': '保留当前值', 'write the given values': '写入指定值',
 	'done': '已完成', 'refused': '被拒绝', 'in progress': '处理中', 'outcome unknown': '结果未知',
 	'not delivered': '未送达', 'timed out': '超时', 'no participant was available': '没有可用的参与者',
+	'attempted again': '再次尝试', 'sent': '发出', 'sent, after its delay': '在到期时发出', 'dropped': '被取消',
 	'forward': '继续执行', 'continue': '继续执行', 'compensate': '补偿', 'skip': '跳过',
 };
 
@@ -58,6 +60,8 @@ const CALL_ERRORS: Record<string, string> = {
 	'connection failed': '连接失败', 'connection lost': '连接中断', 'host name not resolved': '域名解析失败', 'TLS failed': 'TLS 失败',
 	'timed out without a complete response': '响应超时', 'connection closed without a response': '连接已关闭，未收到响应',
 };
+
+const ROW_VERBS: Record<string, string> = { wrote: '已写入', inserted: '已插入', deleted: '已删除' };
 
 const RULES: Rule[] = [
 	// why it waits
@@ -148,6 +152,19 @@ const RULES: Rule[] = [
 	[/^branch (\d+): (\w+) -> (\w+)$/, (id, from, to) => `分支 ${id}：${branch(from)} → ${branch(to)}`],
 	[/^transaction: (\w+) -> (\w+)(, completed|, it has ended)?$/,
 		(from, to, end) => `事务：${status(from)} → ${status(to)}${end ? '，已结束' : ''}`],
+	[/^delivery (\d+) to (.*) will be (attempted again|sent|sent, after its delay|dropped)$/s,
+		(id, to, what) => `发往 ${to} 的投递 ${id} 将${word(what)}`],
+	[/^delivery (\d+) to (.*) waits for an agent(?: of (.*))?: none is connected$/s,
+		(id, to, of) => `发往 ${to} 的投递 ${id} 等待${agent(of)}：目前没有客户端连接`],
+	[new RegExp(`^branch (\\d+): the waiting resolution will be applied: ${RESOLUTION}$`),
+		(id, how) => `分支 ${id}：将执行待处理的决定：${word(how)}`],
+	[/^task (\d+) "(.*)" counts as (compensated|done) without a call$/s,
+		(task, step, is) => `任务 ${task}“${step}”不再调用，直接视为${is === 'done' ? '已完成' : '已补偿'}`],
+	[/^the rest of the transaction is still rolled back: .* (\d+)$/, (id) => `事务的其余部分仍会回滚：该处理仅作用于分支 ${id} 的脏数据行`],
+	[/^it is paused, so the resolution is applied only when it is resumed$/, '事务已暂停，该处理要等恢复后才会执行'],
+	[/^skip a compensation only after you have undone its step by hand$/, '请先手工撤销该步骤，再跳过其补偿'],
+	[/^skip a step only if its work is done$/, '仅在步骤已生效时才可跳过'],
+	[/^the resolution is refused: (.*)$/s, (why) => `处理被拒绝${more(why)}`],
 	[/^branch (\d+), (\w+) on (.*), (?:will|is to) be (committed|rolled back)(, after its delay|, in time)?$/s,
 		(id, mode, on, what, later) => `分支 ${id}（${mode}，${on}）将${later ? '在到期时' : ''}${word(what)}`],
 	[/^branch (\d+), (\w+) on (.*), was (\w+): (?:left unconfirmed|nobody confirms it any more)$/s,
@@ -187,6 +204,8 @@ const RULES: Rule[] = [
 	[/^branch (\d+): (\w+), (?:no action needed|nothing to be done)$/, (id, is) => `分支 ${id}：${branch(is)}，无需操作`],
 	[/^branch (\d+): (\w+), attempt (\d+)(?:, delivered to (.*))?$/s,
 		(id, is, n, to) => `分支 ${id}：${branch(is)}，第 ${n} 次尝试${to ? `，已投递到 ${to}` : ''}`],
+	[/^branch (\d+): (\w+), attempt (\d+): (.*)$/s, (id, is, n, notes) => `分支 ${id}：${branch(is)}，第 ${n} 次尝试：${
+		notes.replace(/(^|; )(wrote|inserted|deleted) /g, (_, gap, verb) => `${gap && '；'}${ROW_VERBS[verb]} `)}`],
 	[/^branch (\d+): (\w+)$/, (id, is) => `分支 ${id}：${branch(is)}`],
 	[/^branch (\d+) attempt (\d+) failed: (\w+): (.*)$/s,
 		(id, n, is, why) => `分支 ${id} 第 ${n} 次尝试失败：${branch(is)}${more(why)}`],
@@ -264,6 +283,41 @@ const RULES: Rule[] = [
 	[/^the saga is compensating, and "(.*)" no longer accepts an answer$/s, (step) => `Saga 正在补偿，步骤“${step}”不再接受答复`],
 	[/^an operator has skipped "(.*)"$/s, (step) => `操作员已跳过步骤“${step}”`],
 	[/^operator: (forward|compensate|skip)(?:: (.*))?$/s, (what, why) => `操作员：${word(what)}${why ? `：${why}` : ''}`],
+	// a saga's errors and refusals
+	[/^no answer in time$/, '响应超时'],
+	[/^nobody was there to take it$/, '没有可用的参与者'],
+	[/^in progress for too long$/, '处理时间过长'],
+	[/^the saga's time is over$/, 'Saga 已超过截止时间'],
+	[/^an attempt that has timed out is still running/, '已超时的尝试仍在执行，下一次尝试正在等待它'],
+	[/^by its Status it is not undone$/, '根据其 Status，该步骤未被撤销'],
+	[/^the machine around it is undone$/, '外层状态机正在补偿'],
+	[/^no choice fits, and there is no Default$/, '没有匹配的分支条件，且未设置 Default'],
+	[/^too many tasks$/, '任务过多'],
+	[/^the collection of the loop is not an array$/, '循环的集合不是数组'],
+	[/^the input and the journal exceed saga_data_max/, '输入和日志超过 saga_data_max：请返回更小的结果'],
+	[/^an operator has ended the run without the rest of its function$/, '操作员已结束该 Saga，其函数的剩余部分未执行'],
+	[/^the saga's function has failed, and not at its last step/, 'Saga 函数已失败，且不在最后一步，因此无法跳过步骤：请部署修复后的代码并继续执行。如需不执行剩余部分直接提交，请跳过任务“fail”并给出结果'],
+	[/^no step is failing, so there is nothing to retry$/, '没有失败的步骤，无需重试'],
+	[/^no matching task is failing/, '没有匹配的失败任务，无需跳过'],
+	[/^it is already compensating, and no compensation is failing$/, '已在补偿，且没有失败的补偿'],
+	[/^a step that waited for an answer is not asked twice/, '等待答复的步骤不会再次询问：请跳过或补偿'],
+	[/^it is too late to cancel: /, '已无法取消：投递已到期或已发出'],
+	[/^branch (\d+) of transaction (\S+) is not a dead letter/, (id) => `分支 ${id} 不是死信：它已送达、已强制结束，或仍在重试`],
+	// users, tokens and keys
+	[/^the name must have 1 to (\d+) characters$/, (n) => `用户名须为 1 到 ${n} 个字符`],
+	[/^the name must begin with a-z or 0-9$/, '用户名须以小写字母或数字开头'],
+	[/^the name may have (.*) only$/, (allowed) => `用户名只能包含 ${allowed}`],
+	[/^the password must have at (least|most) (\d+) bytes$/, (end, n) => `密码${end === 'least' ? '至少' : '最多'}为 ${n} 字节`],
+	[/^the password must not have control characters$/, '密码不能包含控制字符'],
+	[/^the password must not be the name of the user$/, '密码不能与用户名相同'],
+	[/^the name or the password is wrong/, '用户名或密码错误，或该用户已停用'],
+	[/^(.*) is the last administrator; /s, '这是最后一位管理员：请先将管理员角色授予其他用户'],
+	[/^this user already exists$/, '该用户已存在'],
+	[/^the old password is wrong$/, '当前密码错误'],
+	[/must differ from the old password$/, '新密码不能与当前密码相同'],
+	[/^the name of an application is 1 to (\d+) bytes/, (n) => `应用名称须为 1 到 ${n} 字节，且不含控制字符`],
+	// An error's name stays, because definitions match it. Its message may be one of the above.
+	[/^([\w.]+): (.*)$/s, (name, message) => (zh(message) === message ? `${name}: ${message}` : name + more(message))],
 ];
 
 function zh(text: string): string {
@@ -298,8 +352,13 @@ function en(stored: string): string {
 	return text.replace(/^unknown: /, 'outcome unknown: ');
 }
 
+/* The sentences with a time, which is shown like every other. */
+const DEADLINE = /^(?:waiting for an answer to ".*" until|sleeping in step ".*" until|do either before) (\d{4}-[\d-]+T[\d:.]+Z)/s;
+
 export function said(text: string, lang: Lang = language.get()): string {
-	return lang === 'zh' ? zh(text) : en(text);
+	const shown = lang === 'zh' ? zh(text) : en(text);
+	const at = DEADLINE.exec(text)?.[1];
+	return at ? shown.replace(at, instant(at)) : shown;
 }
 
 /* A line of the timeline, which shows the branch id in a column of its own. */

@@ -16,7 +16,7 @@ export const stream = store<Stream>('closed');
 
 type Heard = (data: unknown) => void;
 
-const KINDS = ['overview', 'changed', 'transaction', 'gone'];
+const KINDS = ['overview', 'changed', 'transaction', 'gone', 'me'];
 const AGAIN_MS = 30_000;
 
 /* What is used of an EventSource; tests have another. */

@@ -62,6 +62,24 @@ export function instant(at: string, { precise = false, dated = false, now = Date
 	return (dated || dayOf(ms) !== dayOf(now) ? `${dayOf(ms)} ` : '') + clock(ms, precise);
 }
 
+/* An estimate, in em: Chinese characters and emoji are twice as wide as small letters. */
+function widthOf(character: string): number {
+	if (/\p{Extended_Pictographic}/u.test(character)) return 1.3;
+	return character >= '\u2e80' || /[MWmw@%]/.test(character) ? 1 : /\p{Lu}/u.test(character) ? 0.74 : 0.58;
+}
+
+/* For SVG, which neither wraps nor clips a text. */
+export function cut(text: string, ems: number): string {
+	let width = 0;
+	let kept = '';
+	for (const character of text) {
+		width += widthOf(character);
+		if (width > ems) return `${kept}…`;
+		if (width <= ems - 1) kept += character;
+	}
+	return text;
+}
+
 /* "127.0.0.1:7090:42" is long; its number tells it apart. */
 export function shortXid(xid: string): string {
 	return xid.slice(xid.lastIndexOf(':') + 1);

@@ -144,7 +144,7 @@ export function graphOfPath(path: PathEntry[]): Graph {
 	return { nodes, edges };
 }
 
-export type NodeState = 'none' | 'active' | 'done' | 'undone' | 'failed' | 'hung' | 'unknown' | 'skipped';
+export type NodeState = 'none' | 'active' | 'done' | 'undone' | 'failed' | 'hung' | 'unknown' | 'skipped' | 'abandoned';
 
 export interface Visit {
 	state: NodeState;
@@ -165,6 +165,8 @@ function stateOf(entry: PathEntry): NodeState {
 			return 'unknown';
 		case 'skipped':
 			return 'skipped';
+		case 'abandoned':
+			return 'abandoned';
 		case 'dropped':
 			return 'none';
 		default:

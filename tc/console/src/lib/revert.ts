@@ -49,7 +49,7 @@ export function canGiveBack(difference: Difference): boolean {
 }
 
 /* The values to write to this row. Its other columns are kept. */
-export function revertedValues(row: DirtyRow, columns: RevertColumn[]): Map<string, Json> {
+function revertedValues(row: DirtyRow, columns: RevertColumn[]): Map<string, Json> {
 	const selected = new Set(columns.filter((c) => c.selected && c.table === row.table).map((c) => c.name));
 	return new Map(proposedValues(row).filter(([name]) => selected.has(name)));
 }

@@ -8,6 +8,8 @@ export interface Tx {
 	status_code: number;
 	finished: boolean;
 	hung: boolean;
+	can_skip?: 'step' | 'compensation';
+	can_cancel?: 'all' | 'remaining';
 	stopped?: boolean;
 	stopped_count?: number; /* branches, if it is not all of it */
 	given_up_count?: number;
@@ -25,7 +27,7 @@ export interface Tx {
 	branch_count: number | null;
 	lock_count: number | null;
 	next_due_ms: number | null;
-	next_due?: 'attempt' | 'rollback' | 'check' | 'delivery' | 'answer' | null; /* what is due then */
+	next_due?: 'attempt' | 'rollback' | 'check' | 'delivery' | 'answer' | 'wake' | null; /* what is due then */
 	late_ms?: number | null; /* for how long its decision waits, if that is too long */
 	last_error: string | null;
 	rollback_reason?: string | null;
@@ -101,6 +103,7 @@ export interface Branch {
 	no_agent?: boolean;
 	prepared?: Prepared;
 	released?: string[];
+	resolution?: 'use_undo' | 'keep_current' | 'values'; /* it waits to be applied */
 	application_data: string | null;
 	application_data_len: number;
 	lock_keys: string[];
@@ -150,6 +153,7 @@ export interface PathEntry {
 	index?: number;
 	is: string;
 	attempts: number;
+	failing?: boolean; /* a skip takes it */
 	argument?: Json; /* in a saga as code */
 	error?: string;
 	message?: string;
@@ -286,10 +290,13 @@ export interface Unfinished {
 	}[];
 }
 
-/* A row that somebody changed from outside; columns as undo/image.h has them. */
-export interface DirtyRow {
+export interface RowName {
 	table: string;
 	key: Record<string, Json>;
+}
+
+/* A row that somebody changed from outside; columns as undo/image.h has them. */
+export interface DirtyRow extends RowName {
 	before?: string;
 	after?: string;
 	now?: string;
@@ -314,6 +321,54 @@ export interface Difference {
 	dirty: number;
 	rows: DirtyRow[];
 	seen?: string; /* a fingerprint of all dirty rows, if some are not listed */
+	read_at?: string | null;
+}
+
+export interface PreviewColumn extends DirtyColumn {
+	new?: Json;
+	source: 'given' | 'before' | 'kept' | 'branch' | 'default';
+	change?: string; /* "+30" */
+	unchecked?: boolean; /* only the agent can tell whether the column holds it */
+}
+
+export interface PreviewRow extends RowName {
+	action: 'keep' | 'update' | 'insert' | 'delete' | 'absent';
+	recomputed?: boolean; /* if the row has changed again, the change is applied to its value then */
+	columns?: PreviewColumn[];
+}
+
+export interface OtherBranch {
+	id: string;
+	mode: string;
+	resource: string;
+	database?: string;
+	state: 'pending' | 'done' | 'force_completed';
+	rows: { key: string; same_row?: boolean }[];
+	omitted: number;
+	included?: boolean; /* capture undoes it together with the resolved branch */
+}
+
+/* What a resolution writes, and what the rollback restores whatever is chosen. */
+export interface Preview {
+	read_at: string | null;
+	rest: {
+		rows: (RowName & { action: 'update' | 'delete' | 'insert'; columns?: { name: string; now: Json; new: Json }[] })[];
+		omitted: number;
+		known: boolean;
+		locks: string[];
+		branches: OtherBranch[];
+		branches_omitted: number;
+	};
+	rows: PreviewRow[];
+	unlisted: number;
+	unlisted_action: 'keep' | 'undo' | null;
+}
+
+/* The member "refused" of the problem value_refused. */
+export interface RefusedValue extends RowName {
+	column: string;
+	type?: string | null;
+	why: string;
 }
 
 /* ---- what operators do, and see of others ---- */
@@ -324,6 +379,7 @@ export interface Acted {
 	status: string;
 	revision?: string | null;
 	change?: Change;
+	preview?: Preview;
 }
 
 export interface Change {
@@ -352,6 +408,7 @@ export interface Job {
 	pending: number;
 	cancelled: number;
 	now?: { active: number; hung: number; no_agent: number; prepared: number }; /* of the done ones */
+	applications?: { application: string | null; matched: number; done: number }[]; /* of a dry run */
 }
 
 export interface JobResults {
@@ -506,7 +563,7 @@ export interface Agent {
 	in_flight: number;
 	queued: number;
 	waiting?: number; /* transactions */
-	suspect: boolean;
+	health: 'healthy' | 'unknown' | 'failing' | 'unresponsive';
 	last_done_at?: string | null;
 	last_failed_at?: string | null;
 	failing_since?: string | null;
@@ -517,10 +574,16 @@ export interface Agent {
 	key_id?: string | null;
 }
 
-/* What transactions wait for, and nobody who is connected has. */
-export interface Missing {
+export interface GoneAgent extends Pick<Agent, 'peer' | 'application' | 'instance' | 'resources' | 'databases'> {
+	gone_at: string;
+}
+
+/* A resource without an agent, and its last one if that is known. */
+export interface Unserved {
 	resource: string;
 	database?: string;
+	application: string | null;
+	since: string | null;
 	waiting: number;
 	late: number;
 }
@@ -532,6 +595,7 @@ export interface AuditLine {
 	action: string;
 	xid: string | null;
 	branch: string | null;
+	business_key?: string | null;
 	target?: string | null;
 	reason: string | null;
 	outcome: string | null;
@@ -552,6 +616,7 @@ export interface Token {
 	created_by: string;
 	created_at: string | null;
 	expires_at: string | null;
+	expired: boolean;
 	used_at: string | null;
 }
 
@@ -562,4 +627,13 @@ export interface AppKey {
 	created_by: string;
 	created_at: string | null;
 	expires_at: string | null;
+	expired: boolean;
+	agents: number; /* connected with it */
+}
+
+export interface AppKeys {
+	keys: AppKey[];
+	keys_required: boolean; /* of every application */
+	unsigned_allowed: boolean;
+	unsigned_agents: number;
 }

@@ -4,7 +4,7 @@ import { useState } from 'preact/hooks';
 import { announced, Buttons, Frame, Reason } from '../dialog';
 import { t } from '../i18n';
 import { asProblem, type Problem } from '../lib/api';
-import { Copy, ErrorBox } from '../ui';
+import { Copy, ErrorBox, When } from '../ui';
 
 /* What is told once and never again. */
 export function Secrets({ title, items, onClose }: {
@@ -39,10 +39,10 @@ interface FormProps<T> {
 	verb: string;
 	danger?: boolean;
 	explain?: string;
-	reason?: boolean; /* it wants one */
+	reason?: boolean; /* it takes one, for the audit log */
 	ready?: boolean;
 	children?: ComponentChildren;
-	act: (reason: string) => Promise<T>;
+	act: (reason: string | undefined) => Promise<T>;
 	onDone: (answer: T) => void;
 	onClose: () => void;
 }
@@ -55,7 +55,7 @@ export function Form<T>(p: FormProps<T>) {
 		setBusy(true);
 		setError(undefined);
 		try {
-			const answer = await p.act(reason.trim());
+			const answer = await p.act(reason.trim() || undefined);
 			announced.set(p.title);
 			p.onDone(answer);
 		} catch (e) {
@@ -67,16 +67,25 @@ export function Form<T>(p: FormProps<T>) {
 		<Frame title={p.title} busy={busy} onSubmit={() => void act()} onClose={p.onClose}>
 			{p.explain && <p>{p.explain}</p>}
 			{p.children}
-			{p.reason && <Reason value={reason} onInput={setReason} />}
+			{p.reason && <Reason value={reason} onInput={setReason} focus={!p.children} optional />}
 			{error && <ErrorBox error={error} />}
 			<Buttons
 				verb={p.verb}
 				danger={p.danger}
 				busy={busy}
-				ready={p.ready !== false && (!p.reason || reason.trim() !== '')}
+				ready={p.ready !== false}
 				onClose={p.onClose}
 			/>
 		</Frame>
+	);
+}
+
+export function Expiry({ of }: { of: { expires_at: string | null; expired: boolean } }) {
+	if (!of.expires_at) return <>{t('never')}</>;
+	return (
+		<>
+			<When at={of.expires_at} /> {of.expired && <span class="badge bad">{t('expired')}</span>}
+		</>
 	);
 }
 

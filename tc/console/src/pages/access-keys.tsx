@@ -3,9 +3,9 @@ import { useState } from 'preact/hooks';
 import { t } from '../i18n';
 import { path, send } from '../lib/api';
 import { useLive } from '../lib/live';
-import type { AppKey } from '../lib/types';
+import type { AppKey, AppKeys } from '../lib/types';
 import { Empty, Shown, Table, When } from '../ui';
-import { Form, Secrets, Text } from './access-form';
+import { Expiry, Form, Secrets, Text } from './access-form';
 
 function KeyDialog({ first, onDone, onClose }: {
 	first: string;
@@ -16,13 +16,16 @@ function KeyDialog({ first, onDone, onClose }: {
 	const [resources, setResources] = useState('');
 	const [own, setOwn] = useState(true);
 	const names = resources.split(/[\s,]+/).filter(Boolean);
+	const now = useLive<AppKeys>(application.trim() ? path(['applications', application.trim(), 'keys']) : null);
 	return (
 		<Form<{ key_id: string; secret: string }>
 			title={t('key.add')}
 			verb={t('key.add')}
-			ready={application.trim() !== ''}
-			act={() =>
+			ready={application.trim() !== '' && !now.loading}
+			reason
+			act={(reason) =>
 				send('POST', path(['applications', application.trim(), 'keys']), {
+					reason,
 					own_transactions: own,
 					...(names.length > 0 ? { resources: names } : {}),
 				})
@@ -42,12 +45,49 @@ function KeyDialog({ first, onDone, onClose }: {
 				<input type="checkbox" checked={own} onChange={(e) => setOwn(e.currentTarget.checked)} />
 				<span>{t('key.own')}</span>
 			</label>
+			{now.data?.unsigned_allowed && (
+				<p class="notice warn wrap">{t('key.first', { application: application.trim(), n: now.data.unsigned_agents })}</p>
+			)}
+		</Form>
+	);
+}
+
+function RevokeDialog({ application, id, keys, onClose }: {
+	application: string;
+	id: string;
+	keys: AppKeys;
+	onClose: () => void;
+}) {
+	const [unsigned, setUnsigned] = useState(false);
+	const only = keys.keys.length === 1;
+	const opens = only && !keys.keys_required;
+	return (
+		<Form
+			title={t('key.drop.of', { id })}
+			verb={t('key.drop')}
+			danger
+			explain={t('key.drop.explain', { n: keys.keys.find((k) => k.key_id === id)?.agents ?? 0 })}
+			ready={!opens || unsigned}
+			reason
+			act={(reason) =>
+				send('DELETE', path(['applications', application, 'keys', id], { reason, allow_unsigned: unsigned ? '1' : undefined }))
+			}
+			onDone={onClose}
+			onClose={onClose}
+		>
+			{only && <p class="notice warn wrap">{t(opens ? 'key.only.opens' : 'key.only.closes', { application })}</p>}
+			{opens && (
+				<label class="check">
+					<input type="checkbox" checked={unsigned} onChange={(e) => setUnsigned(e.currentTarget.checked)} />
+					<span>{t('key.unsigned')}</span>
+				</label>
+			)}
 		</Form>
 	);
 }
 
 function Keys({ application, onAdd }: { application: string; onAdd: () => void }) {
-	const live = useLive<{ keys: AppKey[] }>(path(['applications', application, 'keys']), { every: 30_000 });
+	const live = useLive<AppKeys>(path(['applications', application, 'keys']), { on: ['agents'], every: 30_000 });
 	const [dropping, setDropping] = useState<AppKey | undefined>();
 	return (
 		<section class="sub" aria-label={application}>
@@ -58,9 +98,9 @@ function Keys({ application, onAdd }: { application: string; onAdd: () => void }
 				</button>
 			</h3>
 			<Shown live={live}>
-				{({ keys }) =>
+				{({ keys, keys_required }) =>
 					keys.length === 0 ? (
-						<Empty>{t('keys.none')}</Empty>
+						<Empty>{t(keys_required ? 'keys.none.required' : 'keys.none')}</Empty>
 					) : (
 						<Table
 							label={t('keys.of', { application })}
@@ -75,7 +115,7 @@ function Keys({ application, onAdd }: { application: string; onAdd: () => void }
 									<td>
 										<When at={k.created_at} />
 									</td>
-									<td>{k.expires_at ? <When at={k.expires_at} /> : t('never')}</td>
+									<td><Expiry of={k} /></td>
 									<td>
 										<button type="button" onClick={() => setDropping(k)}>
 											{t('key.drop')}
@@ -87,15 +127,12 @@ function Keys({ application, onAdd }: { application: string; onAdd: () => void }
 					)
 				}
 			</Shown>
-			{dropping && (
-				<Form
-					title={t('key.drop.of', { id: dropping.key_id })}
-					verb={t('key.drop')}
-					danger
-					explain={t('key.drop.explain')}
-					act={() => send('DELETE', path(['applications', application, 'keys', dropping.key_id]))}
-					onClose={() => setDropping(undefined)}
-					onDone={() => {
+			{dropping && live.data && (
+				<RevokeDialog
+					application={application}
+					id={dropping.key_id}
+					keys={live.data}
+					onClose={() => {
 						setDropping(undefined);
 						live.refresh();
 					}}

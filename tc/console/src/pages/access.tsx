@@ -7,7 +7,7 @@ import { useLive } from '../lib/live';
 import { session } from '../lib/session';
 import type { Token, User } from '../lib/types';
 import { Empty, Page, Shown, Table, When } from '../ui';
-import { Form, Secrets, Text } from './access-form';
+import { Expiry, Form, Secrets, Text } from './access-form';
 import { Applications } from './access-keys';
 import { Webhook } from './access-webhook';
 
@@ -56,7 +56,8 @@ function UserDialog({ act, onDone, onClose }: {
 				verb={t('user.add')}
 				explain={t('user.add.explain')}
 				ready={name.trim() !== ''}
-				act={() => send('POST', 'users', { name: name.trim(), role })}
+				reason
+				act={(reason) => send('POST', 'users', { name: name.trim(), role, reason })}
 				onDone={(answer) => onDone(name.trim(), answer)}
 				onClose={onClose}
 			>
@@ -78,10 +79,10 @@ function UserDialog({ act, onDone, onClose }: {
 			verb={t(`user.${what}`)}
 			danger={what !== 'role' && what !== 'enable'}
 			explain={t(`user.${what}.explain`)}
-			reason={what !== 'drop'}
+			reason
 			act={(reason) =>
 				what === 'drop'
-					? send('DELETE', path(['users', user.name]))
+					? send('DELETE', path(['users', user.name], { reason }))
 					: send('POST', path(['users', user.name]), { ...body, reason })
 			}
 			onDone={(answer) => onDone(user.name, answer ?? {})}
@@ -169,8 +170,10 @@ function TokenDialog({ onDone, onClose }: {
 			title={t('token.add')}
 			verb={t('token.add')}
 			ready={label.trim() !== '' && scopes.length > 0}
-			act={() =>
+			reason
+			act={(reason) =>
 				send('POST', 'tokens', {
+					reason,
 					label: label.trim(),
 					scopes,
 					...(days ? { expires_in_ms: Number(days) * DAY_MS } : {}),
@@ -240,7 +243,7 @@ function Tokens() {
 									<td>
 										<When at={k.created_at} />
 									</td>
-									<td>{k.expires_at ? <When at={k.expires_at} /> : t('never')}</td>
+									<td><Expiry of={k} /></td>
 									<td>
 										<When at={k.used_at} />
 									</td>
@@ -271,7 +274,8 @@ function Tokens() {
 					verb={t('token.drop')}
 					danger
 					explain={t('token.drop.explain')}
-					act={() => send('DELETE', path(['tokens', dropping.id]))}
+					reason
+					act={(reason) => send('DELETE', path(['tokens', dropping.id], { reason }))}
 					onClose={() => setDropping(undefined)}
 					onDone={() => {
 						setDropping(undefined);

@@ -1,29 +1,27 @@
 /* Who takes part: connected agents, and the origins of URLs that are called. */
-import { t } from '../i18n';
+import { t, word } from '../i18n';
 import { said } from '../i18n/said';
 import { duration, number } from '../lib/format';
 import { useLive } from '../lib/live';
 import { Link, urlOf } from '../lib/router';
-import type { Agent, Missing } from '../lib/types';
+import type { Agent, GoneAgent, Unserved } from '../lib/types';
 import { Empty, Page, right, Shown, Span, Table, When } from '../ui';
 
-/* It does not answer, or has only failed lately. */
 function isIll(a: Agent): boolean {
-	return a.suspect || !!a.failing_since;
+	return a.health === 'failing' || a.health === 'unresponsive';
 }
 
-/* What is not well with it comes first. */
+/* What is not well comes first. Otherwise the API's order stays, which a refresh does not change. */
 function worst(a: Agent, b: Agent): number {
-	return Number(isIll(b)) - Number(isIll(a)) || (b.waiting ?? 0) - (a.waiting ?? 0) || b.queued - a.queued ||
-		(b.last_heard_ms ?? 0) - (a.last_heard_ms ?? 0);
+	return Number(isIll(b)) - Number(isIll(a));
 }
 
 /* How it is, since when, and why. */
 function Health({ agent: a }: { agent: Agent }) {
-	if (!isIll(a)) return <span class="badge good">{t('agent.well')}</span>;
+	if (!isIll(a)) return <span class={`badge ${a.health === 'healthy' ? 'good' : 'mute'}`}>{word('agent', a.health)}</span>;
 	return (
 		<>
-			<span class="badge bad">{a.suspect ? t('agent.silent') : t('agent.failing')}</span>
+			<span class="badge bad">{word('agent', a.health)}</span>
 			{a.failing_since && (
 				<span class="below">
 					{t('agent.since')} <When at={a.failing_since} />
@@ -42,18 +40,25 @@ function LastDone({ agent: a }: { agent: Agent }) {
 	);
 }
 
-function NobodyHas({ missing }: { missing: Missing[] }) {
+function NobodyHas({ missing }: { missing: Unserved[] }) {
 	if (missing.length === 0) return null;
 	return (
 		<section aria-labelledby="missing">
 			<h2 id="missing">{t('agents.missing')}</h2>
-			<Table label={t('agents.missing')} heads={[t('resource'), right(t('waiting.for.it')), right(t('late.now'))]}>
+			<Table
+				label={t('agents.missing')}
+				heads={[t('resource'), t('agent.last'), t('agent.none.since'), right(t('waiting.for.it')), right(t('late.now'))]}
+			>
 				{missing.map((m) => (
 					<tr key={m.resource} class="hung">
 						<td>
 							<Link class="mono wrap" to={urlOf(['transactions'], { resource: m.resource })} title={m.resource}>
 								{m.database ?? m.resource}
 							</Link>
+						</td>
+						<td class="wrap">{m.application ?? '–'}</td>
+						<td>
+							<When at={m.since} />
 						</td>
 						<td class="right">{number(m.waiting)}</td>
 						<td class="right">{number(m.late)}</td>
@@ -136,6 +141,31 @@ function Connected({ agents }: { agents: Agent[] }) {
 	);
 }
 
+function Gone({ agents }: { agents: GoneAgent[] }) {
+	if (agents.length === 0) return null;
+	return (
+		<section aria-labelledby="gone">
+			<h2 id="gone">{t('agents.gone')}</h2>
+			<Table label={t('agents.gone')} heads={[t('application'), t('instance'), t('agent.gone.at'), t('resources')]}>
+				{agents.map((a) => (
+					<tr key={a.peer}>
+						<td class="wrap">
+							<Link to={urlOf(['transactions'], { application: a.application })}>{a.application}</Link>
+						</td>
+						<td class="mono wrap">{a.instance}</td>
+						<td>
+							<When at={a.gone_at} />
+						</td>
+						<td class="wrap">
+							<Resources names={a.resources} databases={a.databases} />
+						</td>
+					</tr>
+				))}
+			</Table>
+		</section>
+	);
+}
+
 function Origins({ agents }: { agents: Agent[] }) {
 	return (
 		<Table
@@ -164,18 +194,18 @@ function Origins({ agents }: { agents: Agent[] }) {
 }
 
 export function AgentPage() {
-	const live = useLive<{ agents: Agent[]; missing?: Missing[] }>('agents', {
+	const live = useLive<{ agents: Agent[]; gone?: GoneAgent[]; unserved?: Unserved[] }>('agents', {
 		on: ['agents'], every: 3000, quiet: 5000,
 	});
 	return (
 		<Page title={t('menu.agents')}>
 			<Shown live={live}>
-				{({ agents, missing = [] }) => {
+				{({ agents, gone = [], unserved = [] }) => {
 					const connected = agents.filter((a) => !a.url).sort(worst);
 					const origins = agents.filter((a) => a.url).sort(worst);
 					return (
 						<>
-							<NobodyHas missing={missing} />
+							<NobodyHas missing={unserved} />
 							<section aria-labelledby="connected">
 								<h2 id="connected">{t('agents')}</h2>
 								{connected.length > 0 ? <Connected agents={connected} /> : <Empty>{t('agents.none')}</Empty>}
@@ -184,6 +214,7 @@ export function AgentPage() {
 								<h2 id="origins">{t('origins')}</h2>
 								{origins.length > 0 ? <Origins agents={origins} /> : <Empty>{t('origins.none')}</Empty>}
 							</section>
+							<Gone agents={gone} />
 						</>
 					);
 				}}

@@ -1,20 +1,23 @@
 /* Who did what, when and why. */
-import { t, word } from '../i18n';
+import type { ComponentChildren } from 'preact';
+import { hasKey, t, word } from '../i18n';
 import { number } from '../lib/format';
+import { writeJson, type Json } from '../lib/json';
 import { go, Link, urlOf } from '../lib/router';
 import { useScan } from '../lib/scan';
 import type { AuditLine, Reach } from '../lib/types';
-import { CodeOf, Page, Shown, Table, When, XidLink } from '../ui';
+import { CodeOf, Page, Shown, Sentence, Table, When, XidLink } from '../ui';
 import { Choice, Pages, Typed, type Query } from './filters';
 import { PeriodFilter } from './period';
 import { ExportLinks, NoResults, ShortReach } from './results';
 
 const ACTIONS = [
-	'commit', 'rollback', 'cancel', 'report', 'retry', 'resolve', 'stop', 'resume', 'give_up',
+	'commit', 'rollback', 'cancel', 'report', 'retry', 'replay', 'resolve', 'stop', 'resume', 'give_up',
 	'delete', 'release', 'job_cancel', 'saga_forward', 'saga_compensate', 'saga_skip', 'saga_complete', 'saga_refuse',
 	'hold_release', 'machine_put', 'machine_drop',
 	'subscribe', 'unsubscribe', 'login', 'login_failed', 'logout', 'password_change', 'user_add',
 	'user_set', 'user_remove', 'token_create', 'token_revoke', 'key_create', 'key_revoke', 'webhook_test',
+	'group_move', 'password_rehash', 'denied',
 ];
 
 interface Audit {
@@ -29,12 +32,52 @@ function Subject({ line }: { line: AuditLine }) {
 	const { job, matched } = (line.change ?? {}) as { job?: unknown; matched?: unknown };
 	return (
 		<>
+			{line.business_key && <span class="below wrap">{line.business_key}</span>}
 			{line.xid && <XidLink xid={line.xid} />}
 			{typeof job === 'string' && <Link to={urlOf(['jobs', job])}>{t('job.n', { id: job })}</Link>}
 			{!line.xid && typeof job !== 'string' && <span class="wrap">{line.target}</span>}
 			{typeof matched === 'number' && <span class="below quiet">{t('transactions.n', { n: number(matched) })}</span>}
 			{line.branch && <span class="below quiet mono wrap">{line.branch}</span>}
 		</>
+	);
+}
+
+type Fields = Record<string, Json | undefined>;
+
+function valueOf(name: string, value: Json | undefined): ComponentChildren {
+	if (typeof value === 'boolean') return t(value ? 'yes' : 'no');
+	if (name === 'expires_at') return typeof value === 'string' ? <When at={value} /> : t('never');
+	if (Array.isArray(value)) return value.length > 0 ? value.join(', ') : t('any');
+	if (value === null || value === undefined) return '–';
+	return typeof value === 'string' ? word(name, value) : writeJson(value);
+}
+
+/* What changed, from what to what. A created thing has only `after`, and a removed one only `before`. */
+function Changed({ change }: { change: Json | undefined }) {
+	const { before, after, ...rest } = (change ?? {}) as { before?: Fields; after?: Fields } & Fields;
+	const names = Object.keys({ ...before, ...after })
+		.filter((name) => name !== 'revision' && writeJson(before?.[name] ?? '') !== writeJson(after?.[name] ?? ''));
+	const label = (name: string) => word('field', name);
+	return (
+		<ul class="changed-fields">
+			{names.map((name) => (
+				<li>
+					{label(name)}:{' '}
+					{before && name in before && valueOf(name, before[name])}
+					{before && name in before && after && ' → '}
+					{after && <strong>{valueOf(name, after[name])}</strong>}
+				</li>
+			))}
+			{['subscriber', 'key_id', 'unsigned'].filter((name) => rest[name]).map((name) => (
+				<li>{label(name)}: {valueOf(name, rest[name])}</li>
+			))}
+			{hasKey(`problem.${rest.problem as string}`) && <li>{word('problem', rest.problem as string)}</li>}
+			{typeof rest.omitted === 'number' && (
+				<li>
+					<Sentence text="audit.omitted" n={rest.omitted} parts={{ at: <When at={rest.since as string} /> }} />
+				</li>
+			)}
+		</ul>
 	);
 }
 
@@ -52,9 +95,10 @@ function Entry({ line: a }: { line: AuditLine }) {
 			<td class="wrap">{a.reason}</td>
 			<td>{a.outcome && <span class={`badge ${a.outcome === 'ok' ? 'good' : 'bad'}`}>{word('outcome', a.outcome)}</span>}</td>
 			<td class="wrap">
+				<Changed change={a.change} />
 				{a.change !== null && a.change !== undefined && (
 					<details>
-						<summary>{t('change')}</summary>
+						<summary>{t('detail')}</summary>
 						<CodeOf value={a.change} />
 					</details>
 				)}
@@ -80,7 +124,7 @@ export function AuditPage({ query }: { query: Query }) {
 					name="action" label={t('action')} query={query} change={change}
 					options={[['', t('any')], ...ACTIONS.map((a): [string, string] => [a, word('did', a)])]}
 				/>
-				<Typed name="xid" label={t('transaction')} query={query} change={change} />
+				<Typed name="xid" label={t('xid.or.key')} query={query} change={change} />
 				{Object.keys(query).length > 0 && (
 					<button type="button" onClick={() => go(urlOf(['audit']))}>
 						{t('filters.clear')}

@@ -6,8 +6,9 @@ import { said } from '../i18n/said';
 import { path } from '../lib/api';
 import { number } from '../lib/format';
 import { useLive } from '../lib/live';
-import type { Letter } from '../lib/types';
-import { Code, Empty, labelOf, Page, Shown, Table, TxCell, When } from '../ui';
+import { Link, urlOf } from '../lib/router';
+import type { Letter, Page as TxPage } from '../lib/types';
+import { Code, Empty, labelOf, Page, Shown, Table, TxCell, TxLink, When } from '../ui';
 import { Pages } from './filters';
 import { SelectionButton, SelectionDialog, useSelection } from './jobs/selection';
 
@@ -16,10 +17,34 @@ interface Letters {
 	next: string | null;
 }
 
+const RETRYING = { mode: 'MSG', status: 'CommitRetrying' };
+
+/* A replayed letter leaves the list before it is delivered. */
+function Retrying({ page }: { page: TxPage | undefined }) {
+	if (!page?.transactions.length) return null;
+	return (
+		<div class="notice warn wrap retrying" role="status">
+			<p>
+				<strong>{t('letters.retrying', { n: number(page.total ?? page.transactions.length) })}</strong>
+			</p>
+			{page.transactions.map((tx) => (
+				<p key={tx.xid}>
+					<TxLink tx={tx} /> {tx.last_error && `· ${said(tx.last_error)}`}
+				</p>
+			))}
+			{page.next && <Link to={urlOf(['transactions'], RETRYING)}>{t('all.of.them')}</Link>}
+		</div>
+	);
+}
+
 export function DeadLetters({ query }: { query: Record<string, string> }) {
 	const live = useLive<Letters>(
 		path(['dead-letters'], { after: query.after, limit: '50' }),
 		{ on: ['dead_letters', 'transactions'], keep: true, quiet: 10_000 },
+	);
+	const retrying = useLive<TxPage>(
+		path(['transactions'], { ...RETRYING, sort: '-number', limit: '5', total: '1' }),
+		{ on: ['dead_letters', 'transactions'], every: 3000, quiet: 3000 },
 	);
 	const [chosen, setChosen] = useState<{ what: 'replay' | 'give-up'; letter: Letter } | undefined>();
 	const letters = live.data?.dead_letters ?? [];
@@ -35,6 +60,7 @@ export function DeadLetters({ query }: { query: Record<string, string> }) {
 	return (
 		<Page title={t('menu.dead-letters')} aside={<SelectionButton selection={selection} />}>
 			<p class="quiet">{t('letters.explain')}</p>
+			<Retrying page={retrying.data} />
 			<Shown live={live}>
 				{(page) => (
 					<>
@@ -95,10 +121,13 @@ export function DeadLetters({ query }: { query: Record<string, string> }) {
 					explain={t(`act.${chosen.what}.explain` as Key)}
 					verb={word('act', chosen.what)}
 					danger={chosen.what === 'give-up'}
+					statuses={chosen.what !== 'replay'}
 					path={path(['dead-letters', chosen.letter.xid, chosen.letter.branch, chosen.what])}
 					onClose={(done) => {
 						setChosen(undefined);
-						if (done) live.refresh();
+						if (!done) return;
+						retrying.refresh();
+						live.refresh();
 					}}
 				/>
 			)}

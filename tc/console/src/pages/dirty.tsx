@@ -1,14 +1,15 @@
 /* Rows that were changed from outside since the branch wrote them: what was
  * before, what the branch left, what is there now, and the decision. */
-import { useState } from 'preact/hooks';
+import { useId, useState } from 'preact/hooks';
 import { ActDialog } from '../dialog';
 import { t, word } from '../i18n';
 import { said } from '../i18n/said';
-import { path } from '../lib/api';
-import { Exact, printJson, type Json } from '../lib/json';
-import { canGiveBack, revertColumns, revertDocument, revertedValues, type Picks, type RevertColumn } from '../lib/revert';
-import type { Branch, Difference, DirtyColumn, DirtyRow } from '../lib/types';
-import { CodeOf } from '../ui';
+import { get, path } from '../lib/api';
+import { Exact, type Json } from '../lib/json';
+import { canGiveBack, revertColumns, revertDocument, type Picks, type RevertColumn } from '../lib/revert';
+import type { Branch, Difference, DirtyColumn, DirtyRow, RefusedValue, TxDetail } from '../lib/types';
+import { Columns, ReadAt, rowName, valueText } from '../rows';
+import { CodeOf, refusal } from '../ui';
 
 /* NULL: nothing is dirty here, or it is of a make that we don't know. */
 export function differenceOf(detail: Json): Difference | null {
@@ -18,123 +19,36 @@ export function differenceOf(detail: Json): Difference | null {
 	return detail as unknown as Difference;
 }
 
-/* As undo/image.h writes values: null, text, {"base64"}, {"type","text"}, {"text","stored"}. */
-export function valueText(value: Json | undefined): string {
-	if (value === undefined) return '–';
-	if (value === null) return 'NULL';
-	if (typeof value === 'string') return value;
-	if (typeof value === 'object' && !Array.isArray(value) && !(value instanceof Exact)) {
-		if (typeof value.base64 === 'string') return `base64:${value.base64}`;
-		if (typeof value.text === 'string') return `(${String(value.stored ?? value.type)}) ${value.text}`;
-	}
-	return printJson(value);
-}
-
-export function keyText(row: DirtyRow): string {
-	return Object.entries(row.key ?? {})
-		.map(([name, value]) => `${name} = ${valueText(value)}`)
-		.join(', ');
-}
-
-function differs(a: Json | undefined, b: Json | undefined): boolean {
-	return valueText(a) !== valueText(b);
-}
-
-function NewValue({ value, now }: { value: Json | undefined; now: Json | undefined }) {
-	if (value === false) return <td class="dirty">{t('revert.unknown')}</td>;
-	if (value !== undefined) return <td class="mono wrap reverted">{valueText(value)}</td>;
-	return (
-		<td class="mono wrap quiet">
-			{valueText(now)} <span class="tag">{t('revert.kept')}</span>
-		</td>
-	);
-}
-
-function Column({ column: c, back }: { column: DirtyColumn; back?: Map<string, Json> }) {
-	const outside = differs(c.after, c.now);
-	return (
-		<tr class={outside ? 'outside' : ''}>
-			<th scope="row" class="mono">
-				{c.name} {c.type && <span class="quiet">{c.type}</span>}
-			</th>
-			<td class="mono wrap">{valueText(c.before)}</td>
-			<td class={`mono wrap ${differs(c.before, c.after) ? 'changed' : ''}`}>
-				{valueText(c.after)}
-			</td>
-			<td class={`mono wrap ${outside ? 'dirty' : ''}`}>
-				{valueText(c.now)}
-				{outside && <span class="sr"> ({t('changed.outside')})</span>}
-			</td>
-			{back && <NewValue value={back.get(c.name)} now={c.now} />}
-		</tr>
-	);
-}
-
-/* What a resolution writes to a row: these values, or 'absent' if there will be no row. */
-type Preview = Map<string, Json> | 'absent';
-
-function Row({ row, preview, heading }: { row: DirtyRow; preview?: Preview; heading: string }) {
-	const back = preview === 'absent' ? undefined : preview;
-	const summary = (['before', 'after', 'now'] as const)
+function Row({ row }: { row: DirtyRow }) {
+	const states = ['before', 'after', 'now'] as const;
+	const summary = states
 		.filter((when) => row[when])
 		.map((when) => `${t(`row.${when}`)}: ${word('row', row[when]!)}`)
 		.join(' · ');
+	// An absent row has no values, although its report has nulls.
+	const absent = Object.fromEntries(states.filter((when) => row[when] === 'absent').map((when) => [when, undefined]));
 	return (
 		<div class="dirty-row">
-			<h4>
-				<span class="mono">
-					{row.table} ({keyText(row)})
-				</span>
-			</h4>
+			<h4 class="mono wrap">{rowName(row)}</h4>
 			{!row.columns?.length && summary && <p class="quiet">{summary}</p>}
 			{row.reason && <p>{said(row.reason)}</p>}
-			{row.columns && row.columns.length > 0 && (
-				<table class="difference">
-					<caption class="sr">{t('difference.of', { row: `${row.table} ${keyText(row)}` })}</caption>
-					<thead>
-						<tr>
-							<th scope="col">{t('column')}</th>
-							<th scope="col">{t('row.before')}</th>
-							<th scope="col">{t('row.after')}</th>
-							<th scope="col">{t('row.now')}</th>
-							{back && <th scope="col">{heading}</th>}
-						</tr>
-					</thead>
-					<tbody>
-						{row.columns.map((c) => (
-							<Column column={c} back={back} />
-						))}
-					</tbody>
-				</table>
-			)}
-			{preview === 'absent' && <p class="reverted">{t(row.now === 'absent' ? 'preview.absent' : 'preview.deleted')}</p>}
+			{!!row.columns?.length && <Columns row={row} columns={row.columns.map((c) => ({ ...c, ...absent }))} />}
 		</div>
 	);
 }
 
-/* For each listed row, what this way will write. Until one is chosen, that is the revert. */
-export function previews(way: Way | undefined, difference: Difference, edits: Edits, picks: Picks): (Preview | undefined)[] {
-	const columns = canGiveBack(difference) ? revertColumns(difference, picks) : undefined;
-	return difference.rows.map((row, i) => {
-		if (!way || way === 'give_back') return columns && revertedValues(row, columns);
-		if (way === 'use_undo') {
-			return row.before === 'absent' ? 'absent' : new Map((row.columns ?? []).map((c) => [c.name, c.before ?? null]));
-		}
-		const values = new Map(way === 'values' ? editedValues(row, edits[i]) : []);
-		return values.size === 0 && row.now === 'absent' ? 'absent' : values;
-	});
-}
-
-export function DirtyRows({ difference, way, edits = {}, picks = {} }: { difference: Difference; way?: Way; edits?: Edits; picks?: Picks }) {
-	const written = previews(way, difference, edits, picks);
+export function DirtyRows({ difference }: { difference: Difference }) {
 	const more = difference.dirty - difference.rows.length;
 	return (
 		<div class="dirty-rows">
 			<h3>{t('dirty.rows', { n: difference.dirty || difference.rows.length })}</h3>
-			{difference.rows.map((row, i) => (
-				<Row row={row} preview={written[i]} heading={t(!way || way === 'give_back' ? 'row.back' : 'row.new')} />
+			{difference.rows.map((row) => (
+				<Row row={row} />
 			))}
 			{more > 0 && <p class="quiet">{t('dirty.more', { n: more })}</p>}
+			<p class="quiet">
+				<ReadAt at={difference.read_at} />
+			</p>
 		</div>
 	);
 }
@@ -153,31 +67,33 @@ function cellOf(value: Json | undefined): Cell {
 	return { text: value === null || value === undefined ? '' : valueText(value), isNull: value === null };
 }
 
-export type Edits = Record<string, Record<string, Cell>>;
+/* By rowName(), then by column. A deleted row with an entry is inserted again. */
+export type Edits = Record<string, Record<string, Cell> | undefined>;
 
-function editedValues(row: DirtyRow, cells: Record<string, Cell> | undefined): [string, Json][] {
-	return (row.columns ?? []).flatMap((column): [string, Json][] => {
-		const cell = cells?.[column.name];
-		if (!cell) return [];
-		const value = cell.isNull ? null : cell.text;
-		return differs(value, column.now) ? [[column.name, value]] : [];
+const ownColumns = (row: DirtyRow) => (row.columns ?? []).filter((c) => !Object.keys(row.key).includes(c.name));
+
+/* A deleted row is offered as the branch left it. */
+const startValue = (row: DirtyRow, column: DirtyColumn) => (row.now === 'absent' ? column.after : column.now) ?? null;
+
+function editedValues(row: DirtyRow, edits: Edits): [string, Json][] {
+	if (!edits[rowName(row)]) return [];
+	const cells = new Map(Object.entries(edits[rowName(row)]!));
+	return ownColumns(row).flatMap((column): [string, Json][] => {
+		const cell = cells.get(column.name);
+		const value = !cell ? startValue(row, column) : cell.isNull ? null : cell.text;
+		return row.now === 'absent' || value !== startValue(row, column) ? [[column.name, value]] : [];
 	});
 }
 
-/* The document for "values": only what differs from what is there now. */
+/* The document for "values": only what differs from what is there now. Unlisted rows are kept. */
 export function valuesOf(difference: Difference, edits: Edits): Json {
-	const rows: Json[] = [];
-	difference.rows.forEach((row, i) => {
-		const values = Object.fromEntries(editedValues(row, edits[i]));
+	const rows = difference.rows.map((row): Json => {
+		const values = Object.fromEntries(editedValues(row, edits));
 		const one: { [name: string]: Json } = { table: row.table, key: row.key };
 		if (row.seen) one.seen = row.seen;
-		rows.push(
-			Object.keys(values).length > 0
-				? { ...one, choice: 'values', values }
-				: { ...one, choice: 'keep' },
-		);
+		return Object.keys(values).length > 0 ? { ...one, choice: 'values', values } : { ...one, choice: 'keep' };
 	});
-	return { rows };
+	return difference.seen ? { choice: 'keep', seen: difference.seen, rows } : { rows };
 }
 
 function whyNoRevert({ dirty, rows }: Difference): string {
@@ -212,48 +128,66 @@ function typeable(column: DirtyColumn): boolean {
 	);
 }
 
-function Values({ difference, edits, onEdit }: {
-	difference: Difference;
-	edits: Edits;
-	onEdit: (row: number, column: string, cell: Cell) => void;
+function Field({ column, cell, refused, onEdit }: {
+	column: DirtyColumn;
+	cell: Cell;
+	refused: RefusedValue | undefined;
+	onEdit: (cell: Cell) => void;
 }) {
+	const id = useId();
 	return (
-		<div class="values">
-			{difference.rows.map((row, i) => (
-				<fieldset>
-					<legend class="mono">
-						{row.table} ({keyText(row)})
-					</legend>
-					{(row.columns ?? []).filter(typeable).filter((c) => !(c.name in row.key)).map((c) => {
-						const cell = edits[i]?.[c.name] ?? cellOf(c.now);
-						return (
-							<div class="value-field">
-								<label>
-									<span class="mono">{c.name}</span>
-									<input
-										type="text"
-										value={cell.text}
-										disabled={cell.isNull}
-										spellcheck={false}
-										onInput={(e) => onEdit(i, c.name, { ...cell, text: e.currentTarget.value })}
-									/>
-								</label>
-								<label class="check">
-									<input
-										type="checkbox"
-										checked={cell.isNull}
-										onChange={(e) =>
-											onEdit(i, c.name, { ...cell, isNull: e.currentTarget.checked })
-										}
-									/>
-									<span>NULL</span>
-								</label>
-							</div>
-						);
-					})}
-				</fieldset>
-			))}
+		<div class="value-field">
+			<label>
+				<span class="mono wrap">
+					{column.name} <span class="quiet">{column.type}</span>
+				</span>
+				<input
+					type="text"
+					value={cell.text}
+					disabled={cell.isNull}
+					spellcheck={false}
+					aria-invalid={!!refused}
+					aria-describedby={refused && id}
+					onInput={(e) => onEdit({ ...cell, text: e.currentTarget.value })}
+				/>
+			</label>
+			<label class="check">
+				<input type="checkbox" checked={cell.isNull} onChange={(e) => onEdit({ ...cell, isNull: e.currentTarget.checked })} />
+				<span>NULL</span>
+			</label>
+			{refused && <p id={id} class="urgent refusal" role="alert">{refusal(refused)}</p>}
 		</div>
+	);
+}
+
+/* Only the coordinator and the agent judge a value: `refused` comes from the dry run. */
+function Values({ row, cells, refused, onEdit }: {
+	row: DirtyRow;
+	cells: Edits[string];
+	refused: RefusedValue | undefined;
+	onEdit: (cells: Edits[string]) => void;
+}) {
+	const deleted = row.now === 'absent';
+	const typed = new Map(Object.entries(cells ?? {}));
+	return (
+		<fieldset class="values">
+			<legend class="mono wrap">{rowName(row)}</legend>
+			{deleted && (
+				<label class="check">
+					<input type="checkbox" checked={!!cells} onChange={(e) => onEdit(e.currentTarget.checked ? {} : undefined)} />
+					<span>{t('values.insert')}</span>
+				</label>
+			)}
+			{(cells || !deleted) && ownColumns(row).filter(typeable).map((c) => (
+				<Field
+					key={c.name}
+					column={c}
+					cell={typed.get(c.name) ?? cellOf(startValue(row, c))}
+					refused={refused?.column === c.name && rowName(refused) === rowName(row) ? refused : undefined}
+					onEdit={(cell) => onEdit({ ...cells, [c.name]: cell })}
+				/>
+			))}
+		</fieldset>
 	);
 }
 
@@ -280,8 +214,14 @@ export function ResolveDialog({ xid, branch, onClose }: {
 	branch: Branch;
 	onClose: (done: boolean) => void;
 }) {
-	// What was seen when it was opened is what is decided about.
-	const [difference] = useState(() => differenceOf(branch.detail)!);
+	// What was seen when it was opened is what is decided about, until the dialog says that it has changed.
+	const [difference, setDifference] = useState(() => differenceOf(branch.detail)!);
+	// If this fails or finds no dirty rows, the dry run goes on refusing the old report, and says why.
+	const readAgain = () =>
+		void get<TxDetail>(path(['transactions', xid])).then(
+			(tx) => setDifference((old) => differenceOf(tx.branches.find(({ id }) => id === branch.id)?.detail ?? null) ?? old),
+			() => {},
+		);
 	const [way, setWay] = useState<Way | undefined>();
 	const [edits, setEdits] = useState<Edits>({});
 	const [picks, setPicks] = useState<Picks>({});
@@ -302,7 +242,8 @@ export function ResolveDialog({ xid, branch, onClose }: {
 			explain={t('resolve.explain', { xid })}
 			verb={t('resolve')}
 			danger
-			extra={
+			onChanged={readAgain}
+			extra={(plan) => (
 				<>
 					<fieldset class="choices resolutions">
 						<legend>{t('resolve.how')}</legend>
@@ -317,24 +258,24 @@ export function ResolveDialog({ xid, branch, onClose }: {
 							onPick={(id, selected) => setPicks((old) => ({ ...old, [id]: selected }))}
 						/>
 					)}
-					<DirtyRows difference={difference} way={way} edits={edits} picks={picks} />
-					{way === 'values' && (
+					{way === 'values' && difference.rows.map((row) => (
 						<Values
-							difference={difference}
-							edits={edits}
-							onEdit={(row, column, cell) =>
-								setEdits((old) => ({ ...old, [row]: { ...old[row], [column]: cell } }))
-							}
+							key={rowName(row)}
+							row={row}
+							cells={edits[rowName(row)]}
+							refused={plan.error?.body.refused as RefusedValue | undefined}
+							onEdit={(cells) => setEdits((old) => ({ ...old, [rowName(row)]: cells }))}
 						/>
-					)}
-					{body && (
-						<details>
-							<summary>{t('resolve.request')}</summary>
-							<CodeOf value={body} />
-						</details>
-					)}
+					))}
+					{!plan.answer?.preview && <DirtyRows difference={difference} />}
 				</>
-			}
+			)}
+			below={body && (
+				<details>
+					<summary>{t('resolve.request')}</summary>
+					<CodeOf value={body} />
+				</details>
+			)}
 			path={path(['transactions', xid, 'branches', branch.id, 'resolve'])}
 			body={body}
 			onClose={onClose}

@@ -16,6 +16,9 @@ export function Typed({ name, label, query, change, search }: {
 }) {
 	const [text, setText] = useState(query[name] ?? '');
 	const timer = useRef<ReturnType<typeof setTimeout> | undefined>(undefined);
+	// Another filter may change during the pause.
+	const latest = useRef(change);
+	latest.current = change;
 	useEffect(() => setText(query[name] ?? ''), [query[name]]);
 	useEffect(() => () => clearTimeout(timer.current), []);
 	return (
@@ -29,7 +32,7 @@ export function Typed({ name, label, query, change, search }: {
 					const value = e.currentTarget.value;
 					setText(value);
 					clearTimeout(timer.current);
-					timer.current = setTimeout(() => change({ [name]: value }), 300);
+					timer.current = setTimeout(() => latest.current({ [name]: value }), 300);
 				}}
 			/>
 		</label>
@@ -43,11 +46,14 @@ export function Choice({ name, label, options, query, change }: {
 	query: Query;
 	change: Change;
 }) {
+	const chosen = query[name] ?? '';
+	// A link may have any value, and no filter may be invisible.
+	const all = options.some(([value]) => value === chosen) ? options : [...options, [chosen, chosen]];
 	return (
 		<label>
 			<span>{label}</span>
-			<select value={query[name] ?? ''} onChange={(e) => change({ [name]: e.currentTarget.value })}>
-				{options.map(([value, text]) => (
+			<select value={chosen} onChange={(e) => change({ [name]: e.currentTarget.value })}>
+				{all.map(([value, text]) => (
 					<option value={value}>{text}</option>
 				))}
 			</select>

@@ -12,7 +12,7 @@ import { BlockerList } from './blockers';
 import { Pages, Typed } from './filters';
 import { BlockedSessions, WaitGraph, WaitingSessions } from './waits';
 
-interface Locks {
+export interface Locks {
 	locks: Lock[];
 	next: string | null;
 }
@@ -48,10 +48,10 @@ function Filters({ query }: { query: Query }) {
 	);
 }
 
-function Rows({ locks, busy, onRelease }: {
+export function Rows({ locks, busy, onRelease }: {
 	locks: Lock[];
 	busy: boolean;
-	onRelease: (lock: Lock) => void;
+	onRelease?: (lock: Lock) => void;
 }) {
 	return (
 		<Table
@@ -59,7 +59,7 @@ function Rows({ locks, busy, onRelease }: {
 			busy={busy}
 			heads={[
 				t('held.by'), t('status'), t('resource'), t('lock.key'), right(t('held.for')),
-				right(t('lock.waiting')), t('actions'),
+				right(t('lock.waiting')), ...(onRelease ? [t('actions')] : []),
 			]}
 		>
 			{locks.map((lock) => (
@@ -79,11 +79,13 @@ function Rows({ locks, busy, onRelease }: {
 						<Span ms={lock.age_ms} />
 					</td>
 					<td class={`right ${lock.waiters > 0 ? 'waits' : ''}`}>{number(lock.waiters)}</td>
-					<td>
-						{lock.branch !== QUEUE_BRANCH && !lock.captured && (lock.hung || /^Stop/.test(lock.status)) && (
-							<Act onClick={() => onRelease(lock)}>{t('release')}</Act>
-						)}
-					</td>
+					{onRelease && (
+						<td>
+							{lock.branch !== QUEUE_BRANCH && !lock.captured && (lock.hung || /^Stop/.test(lock.status)) && (
+								<Act onClick={() => onRelease(lock)}>{t('release')}</Act>
+							)}
+						</td>
+					)}
 				</tr>
 			))}
 		</Table>

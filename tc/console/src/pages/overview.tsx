@@ -46,9 +46,9 @@ function Tiles({ stats, unfinished }: { stats: Stats; unfinished: Unfinished | u
 		<div class="tiles">
 			<Tile
 				label={t('hung.now')}
-				value={hung === undefined ? '–' : number(hung)}
-				to={urlOf(['transactions'], { hung: '1' })}
-				tone={hung ? 'bad' : late || incidents ? '' : 'good'}
+				value={hung === undefined ? '–' : number(hung + late)}
+				to={urlOf(['transactions'], { attention: '1' })}
+				tone={hung || late ? 'bad' : incidents ? '' : 'good'}
 			/>
 			{late > 0 && (
 				<Tile label={t('late.now')} value={number(late)} to={urlOf(['transactions'], { late: '1' })} tone="bad" />

@@ -1,4 +1,5 @@
 /* A saga's run: the graph with its path, the tasks, the data. */
+import type { ComponentChildren } from 'preact';
 import { Act } from '../dialog';
 import { t, word } from '../i18n';
 import { said } from '../i18n/said';
@@ -8,8 +9,8 @@ import { number } from '../lib/format';
 import { useLive } from '../lib/live';
 import { graphOf, graphOfPath, taken, visits } from '../lib/machine';
 import type { Machine, PathEntry, Run } from '../lib/types';
-import { CodeOf, Empty, Facts, right, Status, Table } from '../ui';
-import type { Step } from './saga-acts';
+import { CodeOf, Empty, Facts, right, Status, Table, When } from '../ui';
+import type { Given, Step } from './saga-acts';
 
 /* The definition is the run's own, or that of a machine which was put. Of runs
  * that ended before their definition was kept, the path alone is drawn. */
@@ -33,13 +34,25 @@ function useGraph(run: Run) {
 	};
 }
 
-function factsOf(run: Run): [string, string][] {
-	const facts: [string, string][] = [];
-	if (run.error) facts.push([t('error'), [run.error, run.message].filter(Boolean).join(': ')]);
+function errorOf({ error, message }: Run | PathEntry): string {
+	return [error, message && said(message)].filter(Boolean).join(': ');
+}
+
+function waysOfTask(e: PathEntry): Given[] {
+	const skip = e.of === undefined ? 'skip' : 'skip-undo';
+	if (e.is === 'hung') return [skip, 'input'];
+	return e.failing ? [skip] : [];
+}
+
+function factsOf(run: Run): [string, ComponentChildren][] {
+	const facts: [string, ComponentChildren][] = [];
+	if (run.error) facts.push([t('error'), errorOf(run)]);
 	if (run.point_of_no_return && run.status !== 'succeeded')
 		facts.push([t('no.return'), `${run.point_of_no_return}: ${t('no.return.passed')}`]);
-	const sleeping = run.path.filter((e) => e.is === 'sleeping').map((e) => `${e.until ?? ''} (${e.step ?? e.state})`);
-	if (sleeping.length > 0) facts.push([t('sleeps.until'), sleeping.join(', ')]);
+	const sleeping = run.path.filter((e) => e.is === 'sleeping').map((e) => (
+		<div><When at={e.until ?? null} /> ({e.step ?? e.state})</div>
+	));
+	if (sleeping.length > 0) facts.push([t('sleeps.until'), sleeping]);
 	const early = (run.early_answers ?? []).map((a) => `${a.step}: ${word('is', a.is)}`);
 	if (early.length > 0) facts.push([t('early.answer'), early.join(', ')]);
 	const left = (run.uncompensated ?? []).map((s) => `${s.step}: ${word('is', s.is)}`);
@@ -103,15 +116,14 @@ export function RunView({ run, onGive }: { run: Run; onGive?: (step: Step) => vo
 									<Status kind="is" status={e.is} hung={e.is === 'hung'} />
 								</td>
 								<td class="right">{number(e.attempts)}</td>
-								<td class="wrap">{[e.error, e.message && said(e.message)].filter(Boolean).join(': ')}</td>
+								<td class="wrap">{errorOf(e)}</td>
 								{onGive && (
 									<td>
-										{e.is === 'hung' &&
-											(['skip', 'input'] as const).map((what) => (
-												<Act key={what} onClick={() => onGive({ what, task: e.task, step: e.state, input: inputs.get(e.task) })}>
-													{word('act', what)}
-												</Act>
-											))}
+										{waysOfTask(e).map((what) => (
+											<Act key={what} onClick={() => onGive({ what, task: e.task, step: e.state, input: inputs.get(e.task) })}>
+												{word('act', what)}
+											</Act>
+										))}
 									</td>
 								)}
 							</tr>

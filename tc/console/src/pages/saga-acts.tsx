@@ -8,7 +8,7 @@ import { parseJson, printJson, type Json } from '../lib/json';
 import type { Run } from '../lib/types';
 import { When } from '../ui';
 
-export type Given = 'complete' | 'refuse' | 'skip' | 'input';
+export type Given = 'complete' | 'refuse' | 'skip' | 'skip-undo' | 'input';
 
 export interface Step {
 	what: Given;
@@ -46,25 +46,27 @@ export function StepDialog({ xid, given, close }: { xid: string; given: Step; cl
 			title={task === undefined ? verb : t('act.of.step', { verb, step: step ?? String(task) })}
 			explain={t(`act.${what}.explain` as Key)}
 			verb={verb}
-			danger={what === 'refuse' || what === 'skip'}
-			path={path(['sagas', xid, what === 'input' ? 'forward' : what])}
+			danger={what !== 'complete' && what !== 'input'}
+			path={path(['sagas', xid, what === 'input' ? 'forward' : what === 'skip-undo' ? 'skip' : what])}
 			body={body}
 			extra={
-				<label class="field">
-					<span>{t(label)}</span>
-					{what === 'refuse' ? (
-						<input maxLength={255} value={text} onInput={(e) => setText(e.currentTarget.value)} />
-					) : (
-						<textarea
-							class="mono"
-							rows={Math.min(Math.max(text.split('\n').length, 3), 12)}
-							spellcheck={false}
-							value={text}
-							onInput={(e) => setText(e.currentTarget.value)}
-						/>
-					)}
-					{body === null && text.trim() !== '' && <span class="quiet">{t('json.wrong')}</span>}
-				</label>
+				what !== 'skip-undo' && (
+					<label class="field">
+						<span>{t(label)}</span>
+						{what === 'refuse' ? (
+							<input maxLength={255} value={text} onInput={(e) => setText(e.currentTarget.value)} />
+						) : (
+							<textarea
+								class="mono"
+								rows={Math.min(Math.max(text.split('\n').length, 3), 12)}
+								spellcheck={false}
+								value={text}
+								onInput={(e) => setText(e.currentTarget.value)}
+							/>
+						)}
+						{body === null && text.trim() !== '' && <span class="quiet">{t('json.wrong')}</span>}
+					</label>
+				)
 			}
 			onClose={close}
 		/>

@@ -1,13 +1,16 @@
-/* The search box of every page, and its results: active and completed transactions together. */
+/* The search box of every page, and its results: locks, and active and completed transactions together. */
 import { useEffect, useState } from 'preact/hooks';
 import { t } from '../i18n';
-import { go, urlOf } from '../lib/router';
+import { path } from '../lib/api';
+import { useLive } from '../lib/live';
+import { go, Link, urlOf } from '../lib/router';
 import { useScan } from '../lib/scan';
 import { store, useStore } from '../lib/store';
 import type { Page as TxPage } from '../lib/types';
-import { Empty, Page, pageOf, Shown } from '../ui';
+import { Empty, ErrorBox, Page, pageOf, Shown } from '../ui';
 import { Pages, type Query } from './filters';
 import { SelectionButton, SelectionDialog, useSelection } from './jobs/selection';
+import { Rows as LockRows, type Locks } from './locks';
 import { NoResults } from './results';
 import { TxTable } from './tx-list';
 
@@ -38,6 +41,28 @@ export function SearchBox({ searched }: { searched: string }) {
 				onInput={(e) => setText(e.currentTarget.value)}
 			/>
 		</form>
+	);
+}
+
+function FoundLocks({ q }: { q: string }) {
+	const live = useLive<Locks>(path(['locks'], { key: q, limit: '5' }), { every: 10_000 });
+	if (live.error && live.error.code !== 'offline') return <ErrorBox error={live.error} retry={live.refresh} />;
+	const { locks = [], next } = live.data ?? {};
+	const all = urlOf(['locks'], { key: q });
+	if (locks.length === 0) return next ? <Link to={all}>{t('search.locks.more')}</Link> : null;
+	return (
+		<>
+			<section aria-labelledby="held">
+				<h2 id="held">{t('locks.held')}</h2>
+				<LockRows locks={locks} busy={false} />
+				{next && (
+					<p>
+						<Link to={all}>{t('all.of.them')}</Link>
+					</p>
+				)}
+			</section>
+			<h2>{t('menu.transactions')}</h2>
+		</>
 	);
 }
 
@@ -99,6 +124,7 @@ export function SearchPage({ query }: { query: Query }) {
 	const q = query.q?.trim();
 	return (
 		<Page title={q ? t('search.for', { text: q }) : t('search')}>
+			{q && !query.after && <FoundLocks key={`${round} ${q}`} q={q} />}
 			{q ? <Found key={`${round} ${query.after} ${q}`} q={q} after={query.after} /> : <Empty>{t('search.hint')}</Empty>}
 		</Page>
 	);

@@ -2,7 +2,7 @@
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { t, word } from '../i18n';
 import { eventText } from '../i18n/said';
-import { duration } from '../lib/format';
+import { cut, duration } from '../lib/format';
 import { timeline, toneOf, type Lane } from '../lib/timeline';
 import type { Line, TxDetail } from '../lib/types';
 import { Empty, Sentence, Table, When, wide, XidLink } from '../ui';
@@ -20,18 +20,14 @@ export function laneName(lane: Lane, tx: TxDetail): string {
 	if (lane.kind === 'transaction') return t('transaction');
 	if (lane.kind === 'task') {
 		const step = tx.run?.path.find((e) => String(e.task) === lane.branch)?.state;
-		return step ? cut(`${lane.branch} ${step}`) : t('task.n', { id: lane.branch! });
+		return step ? cut(`${lane.branch} ${step}`, 15) : t('task.n', { id: lane.branch! });
 	}
 	const branch = tx.branches.find((b) => b.id === lane.branch);
 	const told = tx.history.find((l) => l.branch === lane.branch && l.kind === 'registered');
 	const [, mode, resource] = /^register branch \d+ (\S+) on (.*), /.exec(told?.text ?? '') ?? [];
 	const who = branch?.sql?.application_name || branch?.application || branch?.resource || resource?.replace(/^.*[/:](?=.)/, '');
 	const id = `…${lane.branch!.slice(-4)}`;
-	return who ? `${cut(`${branch?.mode ?? mode} ${who}`)} ${id}` : t('branch.n', { id });
-}
-
-function cut(text: string): string {
-	return text.length > 20 ? `${text.slice(0, 19)}…` : text;
+	return who ? `${cut(`${branch?.mode ?? mode} ${who}`, 12)} ${id}` : t('branch.n', { id });
 }
 
 /* Drawn as wide as its place is, so that its letters are as large as all others. */

@@ -1,5 +1,6 @@
 /* What can be done about a transaction or a branch of it, and the dialog for
  * each. Whether it is possible right now the dry run says. */
+import { useState } from 'preact/hooks';
 import { Act, ActDialog } from '../dialog';
 import { t, word, type Key } from '../i18n';
 import { path } from '../lib/api';
@@ -9,7 +10,7 @@ import { ReleaseDialog } from './locks';
 
 export type What =
 	| 'retry' | 'stop' | 'resume' | 'commit' | 'rollback' | 'give-up' | 'delete'
-	| 'forward' | 'undo' | 'compensate' | 'skip' | 'replay' | 'resolve' | 'release';
+	| 'forward' | 'undo' | 'compensate' | 'skip' | 'skip-undo' | 'cancel' | 'replay' | 'resolve' | 'release';
 
 export interface Chosen {
 	what: What;
@@ -20,6 +21,11 @@ export interface Chosen {
 export function isDead(tx: TxDetail, b: Branch): boolean {
 	return b.mode === 'MSG' && !tx.finished && !b.stopped && !b.given_up &&
 		/CommitFailed_Unretryable|STOP_RETRY/.test(b.status);
+}
+
+/* No further attempt is made without an operator. */
+export function isHung(b: Branch): boolean {
+	return !b.stopped && !b.given_up && /Unretryable$|STOP_RETRY/.test(b.status);
 }
 
 export function isStopped(tx: TxDetail): boolean {
@@ -46,10 +52,15 @@ export function isUndoing(tx: Tx): boolean {
 	return tx.kind === 'saga' && /^Rollback/.test(tx.status);
 }
 
+/* By default a compensation is retried for ever, so it never hangs: it becomes overdue. */
+export function needsOperator(tx: Tx): boolean {
+	return tx.hung || !!tx.can_skip;
+}
+
 function sagaWays(tx: Tx): What[] {
-	if (!isUndoing(tx)) return tx.hung ? ['forward', 'compensate', 'skip'] : ['compensate'];
-	if (tx.hung) return ['undo', 'skip'];
-	return tx.status === 'RollbackRetrying' ? ['undo'] : [];
+	const skip: What[] = !tx.can_skip ? [] : [tx.can_skip === 'step' ? 'skip' : 'skip-undo'];
+	if (!isUndoing(tx)) return tx.hung ? ['forward', 'compensate', ...skip] : ['compensate'];
+	return tx.hung || tx.status === 'RollbackRetrying' ? ['undo', ...skip] : [];
 }
 
 /* The ways that there can be at all; the likely one first. */
@@ -61,7 +72,7 @@ export function waysOf(tx: TxDetail): What[] {
 			? ['resume', 'give-up', 'delete']
 			: [...sagaWays(tx), 'stop', ...graveWays(tx)];
 	if (stopped) return ['resume', 'give-up', 'delete'];
-	if (isDecided(tx.status)) return ['retry', 'stop', ...graveWays(tx)];
+	if (isDecided(tx.status)) return ['retry', 'stop', ...((tx.can_cancel ? ['cancel'] : []) as What[]), ...graveWays(tx)];
 	return [...((tx.kind === 'message' && tx.check ? ['retry'] : []) as What[]), 'commit', 'rollback'];
 }
 
@@ -77,6 +88,10 @@ export function isSeataDirty(b: Branch): boolean {
 	return b.mode === 'AT' && b.resource.startsWith('seata:') && b.status === 'PhaseTwo_RollbackFailed_Unretryable';
 }
 
+function isUnresolved(b: Branch): boolean {
+	return !!differenceOf(b.detail) && !b.resolution;
+}
+
 export type Trouble = 'dirty' | 'seata' | 'letter' | 'saga' | 'undo' | 'attempts' | 'refused' | 'paused';
 
 /* Which of the ways out the reader needs; a row of a list tells no branches. */
@@ -84,12 +99,13 @@ export function troubleOf(tx: Tx & { branches?: Branch[] }): Trouble {
 	const paused = /^Stop/.test(tx.status);
 	if (tx.kind === 'saga' && !paused) return isUndoing(tx) ? 'undo' : 'saga';
 	const dirty = tx.branches
-		? tx.branches.some((b) => differenceOf(b.detail))
+		? tx.branches.some(isUnresolved)
 		: /changed from outside/.test(tx.last_error ?? '');
 	if (dirty && tx.kind !== 'saga') return 'dirty';
 	if (paused) return 'paused';
 	if (tx.branches ? tx.branches.some(isSeataDirty) : /^dirty rows: /.test(tx.last_error ?? '')) return 'seata';
-	if (tx.kind === 'message') return 'letter';
+	const hung = tx.branches?.filter(isHung) ?? [];
+	if (tx.kind === 'message' || (hung.length > 0 && hung.every((b) => b.mode === 'MSG'))) return 'letter';
 	return /RetryTimeout$/.test(tx.status) ? 'attempts' : 'refused';
 }
 
@@ -101,7 +117,7 @@ export function nextOf(tx: TxDetail): Chosen[] {
 	if (trouble === 'seata') return [];
 	if (trouble === 'paused') return [{ what: 'resume' }];
 	if (trouble === 'dirty')
-		return tx.branches.filter((b) => differenceOf(b.detail)).map((branch) => ({ what: 'resolve', branch }));
+		return tx.branches.filter(isUnresolved).map((branch) => ({ what: 'resolve', branch }));
 	if (trouble === 'letter')
 		return tx.branches.filter((b) => isDead(tx, b)).map((branch) => ({ what: 'replay', branch }));
 	return [{ what: 'retry' }];
@@ -134,6 +150,8 @@ function titleOf({ what, branch }: Chosen): string {
 
 function pathOf(xid: string, { what, branch }: Chosen): string {
 	if (what === 'undo') return path(['sagas', xid, 'forward']);
+	if (what === 'skip-undo') return path(['sagas', xid, 'skip']);
+	if (what === 'cancel') return path(['messages', xid, what]);
 	if (what === 'forward' || what === 'compensate' || what === 'skip') return path(['sagas', xid, what]);
 	if (what === 'replay') return path(['dead-letters', xid, branch!.id, 'replay']);
 	if (branch) return path(['transactions', xid, 'branches', branch.id, what]);
@@ -146,6 +164,7 @@ export function TxDialog({ chosen, tx, close }: {
 	close: (done: boolean) => void;
 }) {
 	const { what, branch, key } = chosen;
+	const [partly] = useState(tx.can_cancel === 'remaining'); // when it opened
 	if (what === 'resolve') return <ResolveDialog xid={tx.xid} branch={branch!} onClose={close} />;
 	if (what === 'release')
 		return <ReleaseDialog xid={tx.xid} branch={branch!.id} keyText={key!} onClose={close} />;
@@ -157,6 +176,8 @@ export function TxDialog({ chosen, tx, close }: {
 			verb={word('act', what)}
 			danger={!MILD.includes(what)}
 			path={pathOf(tx.xid, chosen)}
+			body={what === 'cancel' && partly ? { remaining: true } : {}}
+			statuses={what !== 'replay'}
 			onClose={close}
 		/>
 	);

@@ -1,6 +1,6 @@
 /* Transactions, sagas, messages: filters and pages are the coordinator's work,
  * so it makes no difference how many there are. */
-import { useState } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import { Act } from '../dialog';
 import { t, word, type Key } from '../i18n';
 import { said } from '../i18n/said';
@@ -26,16 +26,16 @@ const UNFINISHED = [
 	'RollbackFailed', 'TimeoutRollbackFailed', 'CommitRetryTimeout', 'RollbackRetryTimeout',
 	'StopCommitOrCommitRetry', 'StopRollbackOrRollbackRetry',
 ];
-const FINISHED = ['Committed', 'Rollbacked', 'TimeoutRollbacked'];
+const FINISHED = ['Committed', 'rolled-back', 'TimeoutRollbacked']; /* the second includes the third */
 const AGES = ['1s', '10s', '1m', '5m', '15m', '1h', '1d'];
 const AGES_MS = [1000, 10_000, 60_000, 300_000, 900_000, 3_600_000, 86_400_000];
 const TOTAL_MAX = 100_000; /* the coordinator counts no further */
 const MODES = ['AT', 'TCC', 'SAGA', 'XA', 'MSG'];
 const NAMES = [
 	'state', 'status', 'kind', 'mode', 'application', 'resource', 'name', 'business_key', 'text', 'error', 'branch',
-	'since', 'until', 'min_age', 'age_ms_max', 'hung', 'late', 'stopped', 'in_doubt', 'incident', 'sort',
+	'since', 'until', 'min_age', 'age_ms_max', 'attention', 'hung', 'late', 'stopped', 'in_doubt', 'incident', 'sort',
 ];
-const ONLY_UNFINISHED = ['hung', 'late', 'stopped', 'in_doubt', 'incident', 'sort'];
+const ONLY_UNFINISHED = ['attention', 'hung', 'late', 'stopped', 'in_doubt', 'incident', 'sort'];
 const RARE = ['mode', 'application', 'resource', 'name', 'business_key', 'error', 'branch', 'min_age', 'age_ms_max', 'sort'];
 
 /* What may be asked together. */
@@ -47,6 +47,7 @@ export function cleanQuery(query: Query, source: Source): Query {
 	if (out.hung) out.hung = '1'; // "true" in older links
 	if (out.state !== 'finished' && out.state !== 'all') delete out.state;
 	else for (const name of ONLY_UNFINISHED) delete out[name];
+	if (out.state !== 'all' && (out.state ? UNFINISHED : FINISHED).includes(out.status)) delete out.status;
 	if (source !== 'transactions') delete out.kind;
 	return out;
 }
@@ -60,10 +61,12 @@ export function filterOf(query: Query): Query {
 const none = (): [string, string] => ['', t('any')];
 
 function Rare({ active, query, change }: { active: boolean; query: Query; change: Change }) {
-	const [open, setOpen] = useState(RARE.some((name) => query[name]));
+	const used = RARE.some((name) => query[name]);
+	const [open, setOpen] = useState(used);
+	useEffect(() => setOpen((was) => was || used), [used]);
 	return (
 		<>
-			<button type="button" aria-expanded={open} onClick={() => setOpen(!open)}>
+			<button type="button" aria-expanded={open} disabled={open && used} onClick={() => setOpen(!open)}>
 				{open ? t('filters.less') : t('filters.more')}
 			</button>
 			{open && (
@@ -102,7 +105,7 @@ function Filters({ source, query }: { source: Source; query: Query }) {
 	const active = !query.state;
 	const statuses = active ? UNFINISHED : query.state === 'all' ? [...FINISHED, ...UNFINISHED] : FINISHED;
 	const change: Change = (changes) =>
-		go(urlOf([source], { ...query, after: undefined, ...changes }), true);
+		go(urlOf([source], cleanQuery({ ...query, after: '', ...changes } as Query, source)), true);
 	// Most transactions of a period have completed, so choosing one shows those too.
 	const changePeriod: Change = (period) => {
 		const widen = active && !['since', 'until', ...ONLY_UNFINISHED].some((name) => query[name]);
@@ -132,7 +135,8 @@ function Filters({ source, query }: { source: Source; query: Query }) {
 			)}
 			<PeriodFilter label={t('began')} query={query} change={changePeriod} />
 			<Typed name="text" label={t('name.or.application')} search query={query} change={change} />
-			{active && <Check name="hung" label={t('hung.only')} query={query} change={change} />}
+			{active && <Check name="attention" label={t('hung')} query={query} change={change} />}
+			{query.hung && <Check name="hung" label={t('hung.only')} query={query} change={change} />}
 			{active && <Check name="late" label={t('late.only')} query={query} change={change} />}
 			{query.incident && <Check name="incident" label={t('incident.only')} query={query} change={change} />}
 			{query.in_doubt && <Check name="in_doubt" label={t('hold.only')} query={query} change={change} />}
@@ -201,7 +205,9 @@ function Row({ tx, saga, state, selection }: { tx: Tx; saga: boolean; state: Sta
 			</td>
 			{!saga && <td class="right wide widest">{number(tx.branch_count ?? 0)}</td>}
 			{!saga && state === 'unfinished' && <td class="right wide widest">{number(tx.lock_count ?? 0)}</td>}
-			<td class="mono quiet num" title={tx.xid}>…{shortXid(tx.xid).slice(-XID_DIGITS)}</td>
+			<td class="mono quiet num" title={tx.xid}>
+				<span class="digits">{shortXid(tx.xid).slice(-XID_DIGITS)}</span>
+			</td>
 		</tr>
 	);
 }

@@ -1,13 +1,13 @@
 /* One transaction: where it is, why it waits, what happened when, and what can
  * be done about it. */
-import { useState } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import { Act, needs } from '../dialog';
 import { t, word, type Key } from '../i18n';
 import { said } from '../i18n/said';
 import { path } from '../lib/api';
 import { number } from '../lib/format';
 import { useLive } from '../lib/live';
-import { Link, urlOf } from '../lib/router';
+import { go, Link, urlOf } from '../lib/router';
 import { may, session } from '../lib/session';
 import { useStore } from '../lib/store';
 import type { Branch, BranchSql, TxDetail } from '../lib/types';
@@ -21,7 +21,7 @@ import { Awaited, StepDialog, type Step } from './saga-acts';
 import { RunView } from './run';
 import { LockFailure, TimelineView } from './timeline';
 import {
-	branchWays, isSeataDirty, isStopped, nextOf, troubleOf, TxDialog, Ways, waysOf, type Chosen,
+	branchWays, isHung, isSeataDirty, isStopped, needsOperator, nextOf, troubleOf, TxDialog, Ways, waysOf, type Chosen,
 } from './tx-acts';
 import type { Source } from './tx-list';
 
@@ -120,10 +120,12 @@ function BranchRow({ tx, b, onAct }: { tx: TxDetail; b: Branch; onAct: OnAct }) 
 					{b.no_agent && <span class="tag">{t('no.agent')}</span>}
 					{b.in_flight && <span class="tag">{t('under.way')}</span>}
 					{b.stopped && b.status !== 'STOP_RETRY' && <span class="tag">{t('stopped')}</span>}
+					{b.resolution && <span class="below">{t('resolution.waits', { how: t(`resolve.${b.resolution}`) })}</span>}
 					{b.given_up && <span class="tag">{t('given.up')}</span>}
 				</td>
 				<td class="resource">
-					<Resource id={b.topic ? `${b.topic} → ${b.subscriber ?? b.resource}` : b.resource} database={b.database} />
+					<Resource id={b.resource} database={b.database} />
+					{b.topic && <span class="below wrap">{`${t('topic')}: ${b.topic} → ${b.subscriber ?? b.resource}`}</span>}
 					<span class="below quiet wrap">
 						{[b.application, b.address, b.instance, b.key && `${t('key')}: ${b.key}`].filter(Boolean).join(' · ')}
 					</span>
@@ -177,11 +179,15 @@ function Head({ tx }: { tx: TxDetail }) {
 				[t('application'), tx.application],
 				[
 					t('machine'),
-					tx.machine && (
+					tx.machine && (tx.run?.definition ? (
+						<>
+							{tx.machine} {tx.version} <span class="tag">{t('machine.inline')}</span>
+						</>
+					) : (
 						<Link to={urlOf(['machines', tx.machine], { version: (tx.run ? tx.run.version : tx.version) ?? '' })}>
 							{tx.machine} {tx.version}
 						</Link>
-					),
+					)),
 				],
 				[t('began'), tx.began_at && <When at={tx.began_at} />],
 				[t('ended'), tx.ended_at && <When at={tx.ended_at} />],
@@ -259,13 +265,17 @@ function Hung({ tx, onAct }: { tx: TxDetail; onAct: OnAct }) {
 	const rows = next.map(({ branch }) => branch && differenceOf(branch.detail)).filter((d) => !!d);
 	const pivot = troubleOf(tx) === 'saga' && tx.run?.point_of_no_return;
 	const binaryKey = seata.find((b) => b.last_error?.includes('binary primary key'))?.last_error;
+	// Another branch may fail as well and still be retried. Its error is not the cause.
+	const failed = tx.branches.filter((b) => isHung(b) && b.last_error);
+	const errors = (failed.length > 0 ? failed.map((b) => b.last_error!) : tx.last_error ? [tx.last_error] : [])
+		.filter((error) => rows.length + seata.length === 0 || error.startsWith('the resolution is refused: '));
 	return (
 		<section class="notice bad trouble" aria-labelledby="trouble">
 			<h2 id="trouble">{t('hung.notice')}</h2>
 			<p>{pivot ? t('why.saga.pivot', { step: pivot }) : t(binaryKey ? 'why.seata.key' : `why.${troubleOf(tx)}` as Key)}</p>
 			{binaryKey && <p class="mono wrap">{said(binaryKey)}</p>}
 			{tx.why && <p>{said(tx.why)}</p>}
-			{tx.last_error && rows.length + seata.length === 0 && <p class="mono wrap">{said(tx.last_error)}</p>}
+			{[...new Set(errors)].slice(0, 5).map((error) => <p class="mono wrap">{said(error)}</p>)}
 			{rows.map((difference) => (
 				<DirtyRows difference={difference} />
 			))}
@@ -286,7 +296,7 @@ function Hung({ tx, onAct }: { tx: TxDetail; onAct: OnAct }) {
 }
 
 function Notices({ tx, onAct }: { tx: TxDetail; onAct: OnAct }) {
-	if (tx.hung) return <Hung tx={tx} onAct={onAct} />;
+	if (needsOperator(tx)) return <Hung tx={tx} onAct={onAct} />;
 	if (tx.ended && tx.ended !== 'confirmed') return <NotConfirmed tx={tx} />;
 	if (tx.finished) return null; // the timeline has its past errors
 	if (!tx.last_error && (!tx.why || (tx.kind === 'saga' && !isStopped(tx)))) return null; // its graph tells
@@ -307,6 +317,11 @@ export function TxShow({ source, xid }: { source: Source; xid: string }) {
 	const [chosen, setChosen] = useState<Chosen | undefined>();
 	const [given, setGiven] = useState<Step | undefined>();
 	const tx = live.data;
+	// Only a saga's own page has its run, and not every link knows that it leads to a saga.
+	const misplaced = tx?.kind === 'saga' && source !== 'sagas';
+	useEffect(() => {
+		if (misplaced) go(urlOf(['sagas', xid]), true);
+	}, [misplaced]);
 	const leftOver = !!tx?.orphaned || !!tx?.unconfirmed?.some((u) => u.mode === 'AT');
 	if (tx?.finished && !leftOver && !done) setDone(true);
 	const close = (changed: boolean) => {
@@ -342,7 +357,7 @@ export function TxShow({ source, xid }: { source: Source; xid: string }) {
 					{tx.run && (
 						<RunView
 							run={tx.run}
-							onGive={tx.hung ? setGiven : undefined}
+							onGive={needsOperator(tx) ? setGiven : undefined}
 						/>
 					)}
 					{tx.kind !== 'saga' && <Branches tx={tx} onAct={setChosen} />}

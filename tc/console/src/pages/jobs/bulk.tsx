@@ -9,7 +9,7 @@ import { number } from '../../lib/format';
 import { useLive } from '../../lib/live';
 import { go, urlOf } from '../../lib/router';
 import type { Job, JobResults } from '../../lib/types';
-import { ErrorBox, TxLink } from '../../ui';
+import { ErrorBox, right, Table, TxLink } from '../../ui';
 import type { Query } from '../filters';
 import { filterText } from './jobs';
 
@@ -70,6 +70,21 @@ function Preview({ job }: { job: Job | undefined }) {
 						<strong>{t('bulk.matched', { n: number(job.matched) })}</strong>{' '}
 						{t('bulk.would', { n: number(job.done), refused: number(job.matched - job.done) })}
 					</p>
+					{!!job.applications?.length && (
+						<Table
+							small
+							label={t('bulk.applications')}
+							heads={[t('application'), right(t('bulk.matches')), right(t('select.eligible'))]}
+						>
+							{job.applications.map(({ application, matched, done }) => (
+								<tr>
+									<td class="wrap">{application === null ? t('bulk.others') : application || '–'}</td>
+									<td class="right">{number(matched)}</td>
+									<td class="right">{number(done)}</td>
+								</tr>
+							))}
+						</Table>
+					)}
 					<Warnings texts={warningsOfJob(job)} />
 					{job.refused > 0 && <Ineligible job={job} />}
 					<p class="quiet">{t('bulk.fixed')}</p>

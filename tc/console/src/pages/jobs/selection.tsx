@@ -86,7 +86,7 @@ function ReplyCell({
 	if (!(reply instanceof Problem))
 		return (
 			<td>
-				{t(applied ? 'result.done' : 'select.eligible')}
+				{t(!applied ? 'select.eligible' : action === 'replay' ? 'result.replayed' : 'result.done')}
 				{!row.branch && (
 					<>
 						{' '}
@@ -107,7 +107,8 @@ function ReplyCell({
 	);
 }
 
-export function SelectionDialog({ rows, onClose }: { rows: Row[]; onClose: (applied: boolean) => void }) {
+export function SelectionDialog({ rows: checked, onClose }: { rows: Row[]; onClose: (applied: boolean) => void }) {
+	const [rows, setRows] = useState(checked);
 	const letters = rows.some((row) => row.branch);
 	const [action, setAction] = useState(letters ? 'replay' : 'retry');
 	const [reason, setReason] = useState('');
@@ -135,9 +136,9 @@ export function SelectionDialog({ rows, onClose }: { rows: Row[]; onClose: (appl
 	const apply = async () => {
 		if (!ready) return;
 		setBusy(true);
-		// Settling a dead letter changes its message's revision, so letters of one message cannot
+		// Settling a dead letter changes its message's revision, so the message's further letters cannot
 		// send it. The coordinator still refuses a delivery that is no longer a dead letter.
-		const alone = (row: Row) => rows.every((other) => other === row || other.xid !== row.xid);
+		const settled = new Set<string>();
 		const replies: Promise<Reply | undefined>[] = [];
 		for (const [i, preview] of previews.entries()) {
 			replies.push(
@@ -145,16 +146,23 @@ export function SelectionDialog({ rows, onClose }: { rows: Row[]; onClose: (appl
 					? Promise.resolve(undefined)
 					: post(rows[i], {
 							reason: reason.trim(),
-							revision: alone(rows[i]) ? (preview.revision ?? undefined) : undefined,
+							revision: settled.has(rows[i].xid) ? undefined : (preview.revision ?? undefined),
 						}),
 			);
 			// Deliveries with the same key must be replayed in order.
-			if (letters) await replies[i];
+			const reply = letters && (await replies[i]);
+			if (reply && !(reply instanceof Problem)) settled.add(rows[i].xid);
 		}
 		setResults(await Promise.all(replies));
 		setBusy(false);
 	};
-	const close = () => onClose(!!results);
+	const changed = rows.filter((_, i) => results?.[i] instanceof Problem && results[i].code === 'changed');
+	const previewChanged = () => {
+		setRows(changed);
+		setDryRun(undefined);
+		setResults(undefined);
+	};
+	const close = () => onClose(!!results || rows !== checked);
 	const heading = results ? t('outcome') : t('plan');
 	return (
 		<Frame
@@ -189,6 +197,11 @@ export function SelectionDialog({ rows, onClose }: { rows: Row[]; onClose: (appl
 			<div class="foot">
 				{results ? (
 					<p class="buttons">
+						{changed.length > 0 && (
+							<button type="button" onClick={previewChanged}>
+								{t('look.again')}
+							</button>
+						)}
 						<button type="button" class="primary" onClick={close}>
 							{t('close')}
 						</button>

@@ -118,12 +118,12 @@ function Rest({ rest }: { rest: Preview['rest'] }) {
 						))}
 					</li>
 				))}
-				{more(rest.omitted)}
 				{!rest.known && (
 					<li class="wrap">
 						{t('rest.unknown')} <span class="mono">{rest.locks.join(', ')}</span>
 					</li>
 				)}
+				{more(rest.omitted)}
 				{rest.branches.map((branch) => (
 					<Branch key={branch.id} branch={branch} />
 				))}

@@ -132,6 +132,13 @@ export function Resource({ id, database }: { id: string; database?: string | nul
 	);
 }
 
+/* Under capture, one key of each transaction counts the waiters whose row is unknown. */
+export const OTHER_ROWS = '(other rows)';
+
+export function lockName(key: string): string {
+	return key === OTHER_ROWS ? t('lock.other.rows') : key;
+}
+
 export function sentence(error: Problem): string {
 	const key = `problem.${error.code}`;
 	return hasKey(key) ? t(key) : t('problem.http', { status: error.status });

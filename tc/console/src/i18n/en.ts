@@ -595,7 +595,7 @@ export const en = {
 	'copy.of': 'Copy: {what}',
 	'lock.key': 'Lock key',
 	'lock.shared': 'Shared',
-	'lock.other.rows': 'Other rows of this transaction',
+	'lock.other.rows': '(other rows)',
 	'lock.captured': 'Locks under capture are in the database, and cannot be released here. Resolve or resume the transaction, or free all its rows with treaty at resolve.',
 	'lock.waited': 'With waiters only',
 	'lock.waiting': 'Waiters',

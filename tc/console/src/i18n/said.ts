@@ -61,8 +61,6 @@ const CALL_ERRORS: Record<string, string> = {
 	'timed out without a complete response': '响应超时', 'connection closed without a response': '连接已关闭，未收到响应',
 };
 
-const ROW_VERBS: Record<string, string> = { wrote: '已写入', inserted: '已插入', deleted: '已删除' };
-
 const RULES: Rule[] = [
 	// why it waits
 	[/^waiting for the scheduled delivery time$/, '等待预定的投递时间'],
@@ -158,12 +156,20 @@ const RULES: Rule[] = [
 		(id, to, of) => `发往 ${to} 的投递 ${id} 等待${agent(of)}：目前没有客户端连接`],
 	[new RegExp(`^branch (\\d+): the waiting resolution will be applied: ${RESOLUTION}$`),
 		(id, how) => `分支 ${id}：将执行待处理的决定：${word(how)}`],
-	[/^task (\d+) "(.*)" counts as (compensated|done) without a call$/s,
+	[/^task (\d+) "(.*)": counts as (compensated|done) without another call$/s,
 		(task, step, is) => `任务 ${task}“${step}”不再调用，直接视为${is === 'done' ? '已完成' : '已补偿'}`],
 	[/^the rest of the transaction is still rolled back: .* (\d+)$/, (id) => `事务的其余部分仍会回滚：该处理仅作用于分支 ${id} 的脏数据行`],
 	[/^it is paused, so the resolution is applied only when it is resumed$/, '事务已暂停，该处理要等恢复后才会执行'],
 	[/^skip a compensation only after you have undone its step by hand$/, '请先手工撤销该步骤，再跳过其补偿'],
 	[/^skip a step only if its work is done$/, '仅在步骤已生效时才可跳过'],
+	[/^a branch with dirty rows hangs again, unless/, '除非已手工修正，存在脏数据的分支会再次挂起'],
+	[/^the transaction has completed since that revision/, '事务在预览之后已结束，该操作未执行'],
+	[/^"seen" is not that of the present report/, '数据行在显示之后已变化：请重新查看'],
+	[/^this delivery was force-completed, and cannot be replayed$/, '该投递已强制结束，无法重新投递'],
+	[/^the resolution has no choice for (\d+) of the (\d+) dirty rows/, (n, all) => `${all} 行脏数据中有 ${n} 行未指定处理方式，因此不会写入任何数据`],
+	[/^column (.*?) of (.*?) is (.*?), and would not hold (.*) as typed: the database would store (.*); nothing is undone$/s,
+		(column, table, type, typed, stored) => `${table} 的列 ${column} 类型为 ${type}，无法按原样保存 ${typed}：数据库会存为 ${stored}；未撤销任何数据`],
+	[/^writing the given values (\(.*?\)): (.*)$/s, (columns, error) => `写入指定值 ${columns} 时出错：${error}`],
 	[/^the resolution is refused: (.*)$/s, (why) => `处理被拒绝${more(why)}`],
 	[/^branch (\d+), (\w+) on (.*), (?:will|is to) be (committed|rolled back)(, after its delay|, in time)?$/s,
 		(id, mode, on, what, later) => `分支 ${id}（${mode}，${on}）将${later ? '在到期时' : ''}${word(what)}`],
@@ -205,7 +211,7 @@ const RULES: Rule[] = [
 	[/^branch (\d+): (\w+), attempt (\d+)(?:, delivered to (.*))?$/s,
 		(id, is, n, to) => `分支 ${id}：${branch(is)}，第 ${n} 次尝试${to ? `，已投递到 ${to}` : ''}`],
 	[/^branch (\d+): (\w+), attempt (\d+): (.*)$/s, (id, is, n, notes) => `分支 ${id}：${branch(is)}，第 ${n} 次尝试：${
-		notes.replace(/(^|; )(wrote|inserted|deleted) /g, (_, gap, verb) => `${gap && '；'}${ROW_VERBS[verb]} `)}`],
+		notes.replace(/wrote (\d+) more rows?$/, '另写入 $1 行').replace(/(^|; )wrote /g, '$1已写入 ').replace(/(^|; )inserted /g, '$1已插入 ')}`],
 	[/^branch (\d+): (\w+)$/, (id, is) => `分支 ${id}：${branch(is)}`],
 	[/^branch (\d+) attempt (\d+) failed: (\w+): (.*)$/s,
 		(id, n, is, why) => `分支 ${id} 第 ${n} 次尝试失败：${branch(is)}${more(why)}`],

@@ -587,7 +587,7 @@ export const zh: Record<keyof typeof en, string> = {
 	'copy.of': '复制：{what}',
 	'lock.key': '锁键',
 	'lock.shared': '共享',
-	'lock.other.rows': '该事务的其他行',
+	'lock.other.rows': '（其他行）',
 	'lock.captured': '捕获模式的锁位于数据库中，无法在此释放。请处理或恢复该事务，或用 treaty at resolve 释放它的所有行。',
 	'lock.waited': '仅看有等待者的锁',
 	'lock.waiting': '等待数',

@@ -7,7 +7,7 @@ import { duration, number } from '../lib/format';
 import { useLive, type Live } from '../lib/live';
 import { Link, urlOf } from '../lib/router';
 import type { Blocker, Blockers } from '../lib/types';
-import { Empty, ErrorBox, Sentence, Shown, Status, TxLink } from '../ui';
+import { Empty, ErrorBox, lockName, Sentence, Shown, Status, TxLink } from '../ui';
 import { PreparedHolders } from './prepared';
 
 const FRESH = { on: ['locks'], every: 2000, quiet: 2000 };
@@ -35,7 +35,7 @@ function Lines({ live }: { live: Live<Blockers> }) {
 									<span class="quiet wrap">{[b.application, b.xid].filter(Boolean).join(' · ')}</span>
 								</span>
 								{(b.key ?? b.resource) && (
-									<span class="below mono wrap">{[b.database ?? b.resource, b.key].filter(Boolean).join(' · ')}</span>
+									<span class="below mono wrap">{[b.database ?? b.resource, b.key && lockName(b.key)].filter(Boolean).join(' · ')}</span>
 								)}
 							</div>
 							<div class="since quiet">

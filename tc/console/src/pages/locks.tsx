@@ -7,7 +7,7 @@ import { number } from '../lib/format';
 import { useLive } from '../lib/live';
 import { go, Link, urlOf } from '../lib/router';
 import type { Lock, Waits } from '../lib/types';
-import { Empty, Page, Resource, right, Shown, Span, Status, Table, TxCell } from '../ui';
+import { Empty, lockName, OTHER_ROWS, Page, Resource, right, Shown, Span, Status, Table, TxCell } from '../ui';
 import { BlockerList } from './blockers';
 import { Pages, Typed } from './filters';
 import { BlockedSessions, WaitGraph, WaitingSessions } from './waits';
@@ -19,8 +19,6 @@ export interface Locks {
 
 /* A place in the queue for hot rows belongs to no branch, and cannot be released. */
 const QUEUE_BRANCH = '0';
-/* Under capture, this key counts the waiters whose row is unknown. */
-const OWN_KEY = 'treaty_at.change(';
 
 type Query = Record<string, string>;
 
@@ -72,7 +70,7 @@ export function Rows({ locks, busy, onRelease }: {
 						<Resource id={lock.resource} database={lock.database} />
 					</td>
 					<td class="mono wrap">
-						{lock.captured && lock.key.startsWith(OWN_KEY) ? t('lock.other.rows') : lock.key}{' '}
+						{lockName(lock.key)}{' '}
 						{lock.shared && <span class="tag">{t('lock.shared')}</span>}
 					</td>
 					<td class="right">
@@ -115,7 +113,7 @@ export function ReleaseDialog({ xid, branch, keyText, onClose }: {
 export function LockPage({ query }: { query: Query }) {
 	const { key, resource, waited_for, after } = query;
 	const live = useLive<Locks>(
-		path(['locks'], { key, resource, waited_for, after, limit: '50' }),
+		path(['locks'], { key: key?.trim() === t('lock.other.rows') ? OTHER_ROWS : key, resource, waited_for, after, limit: '50' }),
 		{ on: ['locks'], keep: true, every: 3000, quiet: 5000 },
 	);
 	const waits = useLive<Waits>('waits', {

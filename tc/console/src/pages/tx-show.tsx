@@ -12,7 +12,7 @@ import { may, session } from '../lib/session';
 import { useStore } from '../lib/store';
 import type { Branch, BranchSql, TxDetail } from '../lib/types';
 import {
-	Code, CodeOf, Copy, Empty, ErrorBox, Facts, labelOf, Loading, Page, Resource, right, Span, Status, Table, When,
+	Code, CodeOf, Copy, Empty, ErrorBox, Facts, labelOf, Loading, lockName, Page, Resource, right, Span, Status, Table, When,
 } from '../ui';
 import { OwnBlocking } from './blockers';
 import { DirtyRows, differenceOf } from './dirty';
@@ -36,7 +36,7 @@ function LockKeys({ tx, b, onAct }: { tx: TxDetail; b: Branch; onAct: OnAct }) {
 			<ul class="keys-held">
 				{b.lock_keys.map((key) => (
 					<li class="mono">
-						<Link to={urlOf(['locks'], { key })}>{key}</Link>{' '}
+						<Link to={urlOf(['locks'], { key })}>{lockName(key)}</Link>{' '}
 						{stuck && !captured && (
 							<Act onClick={() => onAct({ what: 'release', branch: b, key })}>{t('release')}</Act>
 						)}

@@ -5,7 +5,7 @@ import { duration, shortXid } from '../lib/format';
 import { curve, labelAt, layout, NODE_H, NODE_W } from '../lib/layered';
 import { go, urlOf } from '../lib/router';
 import type { BlockedSession, Wait, WaitingSession } from '../lib/types';
-import { Resource, right, Span, Table, TxCell } from '../ui';
+import { lockName, Resource, right, Span, Table, TxCell } from '../ui';
 
 const PAD = 16;
 const DRAWN_MAX = 120; /* transactions; more are only a table */
@@ -60,7 +60,7 @@ function Drawn({ arrows }: { arrows: Arrow[] }) {
 					const [x, y] = labelAt(wire);
 					return (
 						<g class={`edge wait ${wire.back ? 'catch' : ''}`}>
-							<title>{arrows[i].waits.map((w) => `${w.database ?? w.resource} ${w.key}`).join('\n')}</title>
+							<title>{arrows[i].waits.map((w) => `${w.database ?? w.resource} ${lockName(w.key)}`).join('\n')}</title>
 							<path d={curve(wire)} marker-end="url(#arrow-wait)" />
 							<text x={x} y={y + 3.5} text-anchor="middle">
 								{duration(longest(arrows[i]))}
@@ -122,7 +122,7 @@ export function WaitGraph({ edges }: { edges: Wait[] }) {
 						<td class="wrap">
 							<Resource id={w.resource} database={w.database} />
 						</td>
-						<td class="mono wrap">{w.key}</td>
+						<td class="mono wrap">{lockName(w.key)}</td>
 						<td class="right">
 							<Span ms={w.waited_ms} />
 						</td>

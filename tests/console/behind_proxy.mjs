@@ -157,6 +157,9 @@ async function repairByCli() {
 /* Under capture, a job outside Treaty waits in the database. Then the only agent stops. */
 async function seeWaitersUnderCapture(pages) {
 	await run(cli, ['at', 'install', direct.href]);
+	const repairs = new Repairs(world, web, sql.bind(null, direct, 'SET treaty.bypass = on'), sql.bind(null, proxied));
+	await repairs.keepOnPhone(pages.get('en'), 'capture');
+	await repairs.deletedRow(pages.get('en'));
 	const holder = await begin('forgotten');
 	await sql(proxied, `SET treaty_xid = '${holder}'`, 'UPDATE accounts SET balance = 0 WHERE id = 1');
 	const job = sql(direct, 'SET application_name = cron', "SET treaty.lock_wait = '5min'", 'UPDATE accounts SET balance = 1 WHERE id = 1');

@@ -140,6 +140,20 @@ export class Repairs {
 		assert.equal(await this.wallets(), 'Ann=1000 Bob=1000');
 	}
 
+	/* The preview names the earlier branch, whose rollback changes the row once more. */
+	async twoBranches(page) {
+		const xid = await this.transfer();
+		await this.proxied(`SET treaty_xid = '${xid}'`, "UPDATE wallets SET balance = balance + 100 WHERE owner = 'Bob'");
+		const [first] = (await this.world.api(`transactions/${xid}`)).branches;
+		await this.choose(page, await this.hang(xid, "UPDATE wallets SET balance = 5 WHERE owner = 'Bob'"), RESTORE);
+		await this.web.picture(page, 'two-branches');
+		assert.match(await text(page, 'dialog .rest'), /Ann/);
+		assert.match(await this.newValue(page, 'balance'), /^1100\b/);
+		assert.match(await text(page, 'dialog .again'), new RegExp(`not final: branch ${first.id} .*Bob`));
+		await this.confirm(page, xid);
+		assert.equal(await this.wallets(), 'Ann=1000 Bob=1000');
+	}
+
 	async deletedRow(page) {
 		const xid = await this.dirtyTransfer("DELETE FROM wallets WHERE owner = 'Bob'");
 		await this.choose(page, xid, VALUES);
@@ -197,6 +211,6 @@ export class Repairs {
 		await this.typeValues(page, lang);
 		await this.keepOnPhone(page, lang);
 		if (lang !== 'en') return;
-		for (const check of ['revertAfterAnotherChange', 'changedReport', 'deletedRow', 'manyRows', 'paused', 'findLock']) await this[check](page);
+		for (const check of ['revertAfterAnotherChange', 'changedReport', 'twoBranches', 'deletedRow', 'manyRows', 'paused', 'findLock']) await this[check](page);
 	}
 }

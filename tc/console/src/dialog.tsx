@@ -259,8 +259,10 @@ function Changes({ plan, statuses }: { plan: Plan; statuses: boolean }) {
  * go on, so that a double click cannot confirm a preview that nobody has read. */
 function Changed({ error, onSeen }: { error: Problem; onSeen?: () => void }) {
 	const now = error.body.transaction_status ?? error.body.status_now;
+	const notice = useRef<HTMLDivElement>(null);
+	useEffect(() => void notice.current?.parentElement?.scrollIntoView({ block: 'end' }), [!onSeen]);
 	return (
-		<div class="notice warn changed" role="alert">
+		<div class="notice warn changed" role="alert" ref={notice}>
 			<p>
 				<strong>{t('problem.changed')}</strong>
 				{typeof now === 'string' && ` ${t('changed.now', { status: word('status', now) })}`}

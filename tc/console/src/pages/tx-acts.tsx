@@ -115,9 +115,10 @@ export function nextOf(tx: TxDetail): Chosen[] {
 	if (trouble === 'saga') return [{ what: 'forward' }];
 	if (trouble === 'undo') return [{ what: 'undo' }];
 	if (trouble === 'seata') return [];
-	if (trouble === 'paused') return [{ what: 'resume' }];
-	if (trouble === 'dirty')
-		return tx.branches.filter(isUnresolved).map((branch) => ({ what: 'resolve', branch }));
+	const resolve = (branch: Branch): Chosen => ({ what: 'resolve', branch });
+	// A resolution that waits for the resume can still be replaced.
+	if (trouble === 'paused') return [{ what: 'resume' }, ...tx.branches.filter((b) => differenceOf(b.detail)).map(resolve)];
+	if (trouble === 'dirty') return tx.branches.filter(isUnresolved).map(resolve);
 	if (trouble === 'letter')
 		return tx.branches.filter((b) => isDead(tx, b)).map((branch) => ({ what: 'replay', branch }));
 	return [{ what: 'retry' }];

@@ -71,7 +71,7 @@ export async function makeUsers(world, web, admin) {
 	await page.locator('section:has(#tokens) tbody tr', { hasText: 'ci' }).waitFor();
 	await page.locator('section:has(#applications) button.primary').click();
 	await page.locator('dialog input[type=text]').first().fill('till');
-	await page.locator('dialog .notice', { hasText: 'cannot connect without a key' }).waitFor();
+	await page.locator('dialog .notice', { hasText: 'refused without a key' }).waitFor();
 	await web.picture(page, 'first-key-en');
 	await page.locator('dialog button[type=submit]').click();
 	await page.locator('dialog .secret').first().waitFor();

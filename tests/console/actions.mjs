@@ -9,11 +9,11 @@ import { until } from './world.mjs';
 const WORDS = {
 	en: {
 		replay: 'Replay', retrying: /still being retried/, commit: /commit/i, skip: 'Skip compensation', undone: /has been undone/,
-		cancel: 'Cancel message', wakes: /Wakes in/, attention: 'Needs attention', letter: /Replay/, permanent: /permanent/,
+		cancel: 'Cancel message', wakes: /Wakes in/, attention: 'Needs attention', forced: 'Force-completed',
 	},
 	zh: {
 		replay: '重新投递', retrying: /仍在重试/, commit: /提交/, skip: '跳过补偿', undone: /已被撤销/,
-		cancel: '取消消息', wakes: /距休眠结束/, attention: '待人工处理', letter: /重新投递/, permanent: /永久/,
+		cancel: '取消消息', wakes: /距休眠结束/, attention: '待人工处理', forced: '强制结束',
 	},
 };
 const VERB = 'dialog button[type=submit]';
@@ -44,7 +44,7 @@ async function replay({ world, web, page, lang, say }) {
 	await world.api(`transactions/${lost}/give-up`, { reason: 'sent by hand' });
 	web.expected = true;
 	await page.locator(VERB).click();
-	await page.locator('dialog .changed').waitFor();
+	await page.locator('dialog .changed', { hasText: say.forced }).waitFor();
 	await page.locator('dialog .notice.bad').waitFor(); // the fresh dry run
 	assert.ok(await page.locator(VERB).isDisabled());
 	await web.picture(page, `replay-changed-${lang}`);
@@ -117,7 +117,7 @@ async function sleepAndCancel({ world, web, page, lang, say }) {
 }
 
 /* A dead letter beside a confirm that is still retried. */
-async function twoFailures({ world, web, page, say }) {
+async function twoFailures({ world, web, page }) {
 	const { xid } = await world.api('transactions', { name: 'two failures' });
 	await world.api(`transactions/${xid}/branches`, { mode: 'MSG', to: world.at('/refuse') });
 	await world.api(`transactions/${xid}/branches`, { mode: 'TCC', confirm: world.at('/busy'), cancel: world.at('/ok') });
@@ -125,8 +125,8 @@ async function twoFailures({ world, web, page, say }) {
 	await until('both errors', async () => (await world.api(`transactions/${xid}`)).branches.every((b) => b.last_error));
 	await web.go(page, `/transactions/${xid}`, '.trouble');
 	const shown = await text(page, '.trouble');
-	for (const part of [/\/refuse/, say.letter]) assert.match(shown, part);
-	for (const part of [/\/busy/, say.permanent]) assert.doesNotMatch(shown, part);
+	for (const part of [/\/refuse/, /Replay/]) assert.match(shown, part);
+	for (const part of [/\/busy/, /permanent/]) assert.doesNotMatch(shown, part);
 	await world.api(`transactions/${xid}/give-up`, { reason: 'test' });
 }
 
@@ -163,6 +163,7 @@ async function filters({ world, web, page, lang }) {
 }
 
 export async function checkActions(world, web, page, lang) {
-	for (const check of [replay, skipCompensation, sleepAndCancel, twoFailures, filters])
+	const worded = [replay, skipCompensation, sleepAndCancel];
+	for (const check of lang === 'en' ? [...worded, twoFailures, filters] : worded)
 		await check({ world, web, page, lang, say: WORDS[lang] });
 }

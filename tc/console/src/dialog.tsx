@@ -7,11 +7,12 @@ import type { ComponentChildren } from 'preact';
 import { useCallback, useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { t, word } from './i18n';
 import { said } from './i18n/said';
-import { asProblem, Problem, send, withQuery } from './lib/api';
+import { asProblem, path, Problem, send, withQuery } from './lib/api';
 import { parseJson, writeJson } from './lib/json';
+import { useLive } from './lib/live';
 import { may, session, type Me, type Power } from './lib/session';
 import { store, useStore } from './lib/store';
-import type { Acted } from './lib/types';
+import type { Acted, Tx } from './lib/types';
 import { ResolutionPreview } from './rows';
 import { ErrorBox } from './ui';
 
@@ -259,6 +260,9 @@ function Changes({ plan, statuses }: { plan: Plan; statuses: boolean }) {
  * go on, so that a double click cannot confirm a preview that nobody has read. */
 function Changed({ error, onSeen }: { error: Problem; onSeen?: () => void }) {
 	const now = error.body.transaction_status ?? error.body.status_now;
+	// "Committed" alone would read as delivered, although another operator has given up.
+	const { xid } = error.body;
+	const ended = useLive<Tx>(typeof xid === 'string' ? path(['transactions', xid]) : null, { every: 0 }).data?.ended;
 	const notice = useRef<HTMLDivElement>(null);
 	useEffect(() => void notice.current?.parentElement?.scrollIntoView({ block: 'end' }), [!onSeen]);
 	return (
@@ -266,6 +270,7 @@ function Changed({ error, onSeen }: { error: Problem; onSeen?: () => void }) {
 			<p>
 				<strong>{t('problem.changed')}</strong>
 				{typeof now === 'string' && ` ${t('changed.now', { status: word('status', now) })}`}
+				{ended && ended !== 'confirmed' && ` ${word('end', ended)}`}
 			</p>
 			<p>{t('changed.explain')}</p>
 			{onSeen && (

@@ -1,5 +1,6 @@
 /* A graph as SVG; what a run has done is in its colours, and in words below. */
 import { t, word, type Key } from './i18n';
+import { said } from './i18n/said';
 import { cut } from './lib/format';
 import { curve, labelAt, layout, NODE_H, NODE_W } from './lib/layered';
 import type { Graph, Visit } from './lib/machine';
@@ -76,7 +77,7 @@ export function GraphView({ graph, visits, taken, label }: {
 								{node.type && ` · ${node.type}`}
 								{node.note && ` · ${node.note}`}
 								{visit && ` · ${t(`node.${visit.state}` as Key)}`}
-								{visit?.error && ` · ${visit.error}`}
+								{visit?.error && ` · ${said(visit.error)}`}
 							</title>
 							<rect width={NODE_W} height={NODE_H} rx={node.type === 'Choice' ? 22 : 7} />
 							<text class="name" x={NODE_W / 2} y={node.note || visit ? 19 : 28} text-anchor="middle">

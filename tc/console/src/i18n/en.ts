@@ -513,6 +513,7 @@ export const en = {
 	'act.skip-undo': 'Skip compensation',
 	'act.skip-undo.explain': 'Marks the failed compensation as done without calling it again, so the saga can end as rolled back. Verify first that the step has been undone, or undo it by hand: otherwise its effect stays.',
 	'act.cancel': 'Cancel message',
+	'act.cancel.verb': 'Drop the deliveries',
 	'act.cancel.explain': 'Drops the deliveries that are not due yet. Those that are due or have been sent stay.',
 	'act.input': 'Change input',
 	'act.input.explain': 'Calls this step again with new input, and retries the other failed steps. If an earlier attempt succeeded, the service may treat the call as a duplicate, so check first.',

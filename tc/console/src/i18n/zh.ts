@@ -508,6 +508,7 @@ export const zh: Record<keyof typeof en, string> = {
 	'act.skip-undo': '跳过补偿',
 	'act.skip-undo.explain': '不再调用失败的补偿，直接标记为已完成，Saga 可按已回滚结束。请先确认该步骤已被撤销，或手工撤销，否则其结果将保留！',
 	'act.cancel': '取消消息',
+	'act.cancel.verb': '丢弃这些投递',
 	'act.cancel.explain': '取消尚未到期的投递。已到期或已发出的投递不受影响。',
 	'act.input': '修改输入',
 	'act.input.explain': '使用新的输入重新调用该步骤，并重试其他失败的步骤。若之前的调用已生效，服务可能将其视为重复请求，请先确认！',

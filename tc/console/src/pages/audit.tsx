@@ -95,7 +95,7 @@ function Entry({ line: a }: { line: AuditLine }) {
 			<td class="wrap">{a.reason}</td>
 			<td>{a.outcome && <span class={`badge ${a.outcome === 'ok' ? 'good' : 'bad'}`}>{word('outcome', a.outcome)}</span>}</td>
 			<td class="wrap">
-				<Changed change={a.change} />
+				{a.action !== 'replay' && <Changed change={a.change} />}
 				{a.change !== null && a.change !== undefined && (
 					<details>
 						<summary>{t('detail')}</summary>

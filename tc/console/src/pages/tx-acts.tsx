@@ -174,7 +174,7 @@ export function TxDialog({ chosen, tx, close }: {
 		<ActDialog
 			title={titleOf(chosen)}
 			explain={pivot ? t('act.compensate.pivot', { step: pivot }) : t(`act.${what}.explain` as Key)}
-			verb={word('act', what)}
+			verb={what === 'cancel' ? t('act.cancel.verb') : word('act', what)}
 			danger={!MILD.includes(what)}
 			path={pathOf(tx.xid, chosen)}
 			body={what === 'cancel' && partly ? { remaining: true } : {}}

@@ -212,7 +212,7 @@ function NotConfirmed({ tx }: { tx: TxDetail }) {
 			<ul>
 				{list.map((u) => (
 					<li class="wrap">
-						{[u.saga !== undefined ? t('kind.saga') : u.branch, u.mode, u.database ?? u.resource, u.status && word('branch', u.status), u.error, u.why]
+						{[u.saga !== undefined ? t('kind.saga') : u.branch, u.mode, u.database ?? u.resource, u.status && word('branch', u.status), u.error && said(u.error), u.why && said(u.why)]
 							.filter(Boolean)
 							.join(' · ')}
 					</li>

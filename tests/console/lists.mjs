@@ -57,6 +57,9 @@ async function actOnCheckedRows(page, lang, xids) {
 	const results = await page.locator('dialog tbody tr').allInnerTexts();
 	['applied', 'applied', 'changed'].forEach((result, i) => assert.match(results[i], WORDS[lang][result]));
 	web.expected = false;
+	await page.locator('dialog .buttons button').first().click(); // a fresh preview of the changed one
+	await page.locator('dialog button[type=submit]:enabled').waitFor();
+	assert.deepEqual(await page.locator('dialog tbody a').allInnerTexts(), ['invoice-4']);
 	await until('the archive', async () => (await world.api(`transactions?state=finished&name=pay-${lang}`)).transactions.length >= 2);
 	const active = (await world.api(`transactions?name=pay-${lang}`)).transactions.map((tx) => tx.xid);
 	assert.deepEqual(xids.filter((xid) => !active.includes(xid)), [xids[1], xids[3]]);

@@ -21,7 +21,7 @@ export class Repairs {
 
 	async transfer() {
 		await this.direct(
-			'CREATE TABLE IF NOT EXISTS wallets (owner text PRIMARY KEY, balance bigint NOT NULL, fee numeric(6,2), memo varchar(5))',
+			'CREATE TABLE IF NOT EXISTS wallets (owner text PRIMARY KEY, balance bigint NOT NULL CHECK (balance >= 0), fee numeric(6,2), memo varchar(5))',
 			'DELETE FROM wallets', "INSERT INTO wallets VALUES ('Ann', 1000, 1, 'a'), ('Bob', 1000, 1, 'b')");
 		const { xid } = await this.world.api('transactions', { name: 'transfer', timeout_ms: 600000 });
 		await this.proxied(`SET treaty_xid = '${xid}'`,
@@ -108,6 +108,21 @@ export class Repairs {
 		await this.confirm(page, xid);
 		assert.equal(await this.wallets(), 'Ann=1000 Bob=1105');
 		await page.setViewportSize(size);
+	}
+
+	/* Only the database knows its constraints. Its error is shown, and there is another chance. */
+	async refusedByDatabase(page) {
+		const xid = await this.dirtyTransfer();
+		await this.choose(page, xid, VALUES);
+		await page.locator('.value-field [type=text]').first().fill('-5');
+		await page.locator('dialog .plan .reverted').waitFor();
+		await page.locator(VERB).click();
+		await page.locator('.trouble', { hasText: 'wallets_balance_check' }).waitFor();
+		await this.web.picture(page, 'refused-by-database');
+		assert.equal(await this.wallets(), 'Ann=900 Bob=1105');
+		await this.choose(page, xid, REVERT);
+		await this.confirm(page, xid);
+		assert.equal(await this.wallets(), 'Ann=1000 Bob=1005');
 	}
 
 	async revertAfterAnotherChange(page) {
@@ -211,6 +226,13 @@ export class Repairs {
 		await this.typeValues(page, lang);
 		await this.keepOnPhone(page, lang);
 		if (lang !== 'en') return;
-		for (const check of ['revertAfterAnotherChange', 'changedReport', 'twoBranches', 'deletedRow', 'manyRows', 'paused', 'findLock']) await this[check](page);
+		await this.refusedByDatabase(page);
+		await this.revertAfterAnotherChange(page);
+		await this.changedReport(page);
+		await this.twoBranches(page);
+		await this.deletedRow(page);
+		await this.manyRows(page);
+		await this.paused(page);
+		await this.findLock(page);
 	}
 }

@@ -35,7 +35,9 @@ function Lines({ live }: { live: Live<Blockers> }) {
 									<span class="quiet wrap">{[b.application, b.xid].filter(Boolean).join(' · ')}</span>
 								</span>
 								{(b.key ?? b.resource) && (
-									<span class="below mono wrap">{[b.database ?? b.resource, b.key && lockName(b.key)].filter(Boolean).join(' · ')}</span>
+									<span class="below mono wrap">
+										{[b.database ?? b.resource, b.key && lockName(b.key)].filter(Boolean).join(' · ')}
+									</span>
 								)}
 							</div>
 							<div class="since quiet">

@@ -30,13 +30,17 @@ class Parts:
                 with stopping.Starting():
                     self.children[mode] = subprocess.Popen(
                         [*command, "--report", os.path.join(self.folder, mode)],
+                        stdin=subprocess.PIPE,
                         stdout=subprocess.PIPE,
                         text=True,
                         start_new_session=True,
                         env={**os.environ, "TMPDIR": self.folder},
                     )
+            with stopping.Starting():
+                for mode in self.children:
                     self.readers.append(threading.Thread(target=self.read, args=(mode,)))
                     self.readers[-1].start()
+            self.start_failures()
         except BaseException:
             self.__exit__()
             raise
@@ -45,9 +49,19 @@ class Parts:
     def read(self, mode: str) -> None:
         for line in self.children[mode].stdout or ():
             self.screen.replay(line)
+            self.start_failures()
         if not stopping.Starting.over:  # if it has failed, the later sections must not wait for it
             self.screen.close(section_of(mode))
             self.screen.close(mode)
+            self.start_failures()
+
+    def start_failures(self) -> None:
+        """Once every child has told its story. The failures would starve XA's server while it starts."""
+        with self.screen.lock:
+            if not any(self.screen.is_open(section_of(mode)) for mode in self.children):
+                for child in self.children.values():
+                    if child.stdin:
+                        child.stdin.close()
 
     def results(self) -> list[dict[str, Any]]:
         """Waits for all, and returns their reports."""

@@ -111,6 +111,7 @@ def tell(stack, modes, screen):
                 screen.add(story.section_of(mode), text)
             screen.close(story.section_of(mode))
             rows.append(row)
+    screen.wait_for_stories()
     return rows
 
 

@@ -216,7 +216,8 @@ class Stack:
                  for n in ("order", "user", "goods", "notify")}
         if self.db == "postgresql":  # for XA, in a demo without other servers
             server = self.start_servers("db", "postgresql")["postgresql"]
-            for name in ("order", "user", "goods"):
+            files["order"] = server
+            for name in ("user", "goods"):
                 subprocess.run(["psql", "-qX", server, "-c",
                                 f'CREATE DATABASE "{name}"'], check=True)
                 files[name] = f"{server.rsplit('/', 1)[0]}/{name}"

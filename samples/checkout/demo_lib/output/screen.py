@@ -33,10 +33,16 @@ class Screen:
             self.closed.add(section)
             self.print_ready()
 
+    def is_open(self, section: str) -> bool:
+        return section in self.pending and section not in self.closed
+
     def step(self) -> None:
         with self.lock:
             self.done += 1
             self.write("")
+
+    def wait_for_stories(self) -> None:
+        """Only a child has to wait, for the stories of the others."""
 
     def remove_bar(self) -> None:
         with self.lock:
@@ -96,3 +102,6 @@ class RemoteScreen(Screen):
 
     def step(self) -> None:
         self.send("step")
+
+    def wait_for_stories(self) -> None:
+        sys.stdin.read()  # until the parent closes it

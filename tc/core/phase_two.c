@@ -455,10 +455,12 @@ static void say_outcome(struct core *c, const struct branch *b,
 	row_history(c, &line);
 }
 
-/* The agent has written nothing. A retry must not repeat values that it has refused. */
+/* The agent has written nothing. A retry must not repeat values that it has refused, but repeats
+ * another resolution, whose obstacle the operator may have removed. */
 static bool drops_resolution(const struct branch *b, const struct outcome *o)
 {
-	return b->mode == MODE_AT && o->next == BRANCH_ROLLBACK_UNRETRYABLE;
+	return b->resolution == RESOLVE_VALUES &&
+	       o->next == BRANCH_ROLLBACK_UNRETRYABLE;
 }
 
 static int stage_rows(struct core *c, struct branch *b, struct outcome *o)

@@ -220,11 +220,13 @@ static void warn_of_dirty_rows(struct warnings *w, const struct request *rq,
 	LIST_EACH(node, &g->branches) {
 		const struct branch *b = branch_at(node);
 
-		if (!is_named_by(rq, b) || b->resolution != RESOLVE_NONE ||
+		if (!is_named_by(rq, b) || !branch_hung(b->status) ||
 		    branch_trouble(b)->detail.len == 0)
 			continue;
 		warn(w,
-		     BYTES("a branch with dirty rows hangs again, unless they have been corrected by hand"));
+		     b->resolution != RESOLVE_NONE
+			     ? BYTES("that resolution has failed before, and fails again unless its obstacle is gone")
+			     : BYTES("a branch with dirty rows hangs again, unless they have been corrected by hand"));
 		return;
 	}
 }

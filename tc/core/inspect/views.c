@@ -448,7 +448,7 @@ static struct branch_view view_of_branch(const struct core *c,
 		.prepared = prepared_of(c, b),
 	};
 
-	if (!branch_finished(b->status)) {
+	if (!branch_finished(b->status) && !branch_hung(b->status)) {
 		v.resolution = b->resolution;
 		v.values = t->values;
 	}

@@ -206,6 +206,7 @@ static int put_rest(struct previewer *p)
 	const size_t listed =
 		(size_t)cJSON_GetArraySize(member(restored, "rows"));
 	struct json *j = &p->json;
+	const cJSON *locks = restored ? NULL : locks_of(p->branch);
 	struct map own;
 	size_t n = 0;
 
@@ -218,7 +219,7 @@ static int put_rest(struct previewer *p)
 		put_node(j, NULL, item);
 	json_end(j);
 	json_array(j, "locks");
-	cJSON_ArrayForEach(item, (restored ? NULL : locks_of(p->branch)))
+	cJSON_ArrayForEach(item, locks)
 	{
 		if (n++ < LOCKS_MAX)
 			put_node(j, NULL, item);
@@ -333,7 +334,9 @@ static int check_values(struct previewer *p, const cJSON *entry,
 	const cJSON *values = values_of(entry), *given;
 	struct json j;
 
-	cJSON_ArrayForEach(given, (cJSON_IsObject(values) ? values : NULL))
+	if (!cJSON_IsObject(values))
+		return OK;
+	cJSON_ArrayForEach(given, values)
 	{
 		struct column c;
 		struct value v;

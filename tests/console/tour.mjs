@@ -81,8 +81,8 @@ async function dirty(page) {
 	await page.locator('.trouble .next button', { hasText: 'Resolve' }).click();
 	await page.locator('dialog .choice', { hasText: 'Restore the before image' }).locator('input').check();
 	await page.locator('dialog .plan li').first().waitFor();
-	await page.locator('dialog textarea').fill('the wallet was written by mistake');
 	await picture(page, 'resolve');
+	await page.locator('dialog textarea').fill('the wallet was written by mistake');
 	await page.locator('dialog button[type=submit]').click();
 	await page.locator('.facts .badge', { hasText: 'Rolled back' }).waitFor();
 	await page.evaluate(() => document.getElementById('story').scrollIntoView());

@@ -17,7 +17,7 @@
 #include "base/map.h"
 
 /* Of one field. Keys beyond it go without a label. */
-#define KEY_LABELS_MAX (512 * 1024)
+#define KEY_LABELS_MAX ((size_t)512 * 1024)
 
 void key_labels_put(struct buf *out, size_t index, struct bytes label);
 /* The next label that belongs to one of the n keys, and has that key's resource and table.

@@ -241,12 +241,14 @@ static void free_call(struct treaty_call *const *ended)
 
 	if (!call)
 		return;
-	if (call->is_unread && call->scope && (call->has_xid || call->token[0]))
+	if (call->is_unread && call->scope &&
+	    (call->has_xid || call->token[0])) {
 		scope_lose(
 			call->scope,
 			"an exception kept a call's receipt from being checked");
-	if (call->is_unread && call->has_xid && !call->scope->tx->began)
-		(void)work_key_fail(call->scope->tx, call->name);
+		if (call->has_xid && !call->scope->tx->began)
+			(void)work_key_fail(call->scope->tx, call->name);
+	}
 	scope_release(call->scope);
 	mem_free(&mem_heap, call);
 }

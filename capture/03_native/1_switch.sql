@@ -61,19 +61,23 @@ CREATE OR REPLACE FUNCTION treaty_at.is_hooked() RETURNS boolean LANGUAGE sql ST
                   = pg_catalog.current_setting('treaty.xid', true), false)
 $$;
 
--- Why the library does not serve this session, or NULL if it does or is not wanted.
+-- Why the library would not serve a new session, or NULL if it would or is not wanted. This session may have
+-- loaded another file first.
 CREATE OR REPLACE FUNCTION treaty_at.native_problem() RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+  built_for text;
 BEGIN
   IF treaty_at.settings() ->> 'native' IS NULL THEN
     RETURN NULL;
   END IF;
   PERFORM pg_catalog.set_config('treaty.native_error', '', false);
-  IF treaty_at.is_native() THEN
+  built_for := treaty_at.load_native();
+  IF built_for = treaty_at.version()::text THEN
     RETURN NULL;
   END IF;
   RETURN coalesce(nullif(pg_catalog.current_setting('treaty.native_error', true), ''), pg_catalog.format(
     'it was built for version %s of capture''s functions, and this database has version %s',
-    pg_catalog.current_setting('treaty_native.version', true), treaty_at.version()));
+    built_for, treaty_at.version()));
 END $$;
 
 -- Turns the extension on, or with NULL off. It locks no table, and an open local transaction keeps its hook.

@@ -147,6 +147,25 @@ def test_a_server_whose_library_is_gone_goes_on(w):
     db.stop()
 
 
+def test_the_library_moves_while_a_session_has_it(w):
+    first, second = own_library(w), own_library(w)
+    db = w.database(SCHEMA, "--native-library", first)
+    old = db.direct()
+    old.sql("UPDATE account SET n = 1")
+    db.install("--native-library", second)
+    check_equal("at check", checked(db)["native"], {"library": second, "active": True})
+    check("a new session has the new file", writer_loads(db, second))
+
+    xid = w.begin()
+    old.sql(f"BEGIN; SET LOCAL treaty.inherits = on; SET LOCAL treaty.probes = on; SELECT treaty_at.join('{xid}')")
+    check_equal("the first copy serves the old session", old.sql("SHOW treaty.hooked"), xid)
+    old.sql("UPDATE account SET n = 7 WHERE id = 1; COMMIT")
+    check_equal("its images", db.root.sql("SELECT old_image, new_image FROM treaty_at.change"), "(1,1)|(1,7)")
+    db.root.sql(f"SELECT treaty_at.undo('{xid}')")
+    check_protects(db)
+    db.stop()
+
+
 def test_a_library_of_another_release_hands_over(w):
     library = own_library(w)
     db = w.database(SCHEMA, "--native-library", library)

@@ -10,6 +10,7 @@
 --   treaty.ended_renames  the renames that had no stale writer at the join (note_ended_renames())
 --   treaty.voided_floor  'true' once a restore has done that (on_restored_change())
 --   treaty.default_reads  'wait' if the join has found that waits_by_default()
+--   treaty.row_lock  a query that is_free() keeps
 
 -- Each function below is the first key of an advisory lock; pg_locks shows it as `classid`.
 -- Unless its comment says otherwise, the second key is hashtext() of an xid.

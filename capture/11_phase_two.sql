@@ -41,6 +41,10 @@ DECLARE
   all_sealed boolean;
   ignored text;
 BEGIN
+  -- undo() sets treaty.internal, and has kept its images.
+  ignored := CASE WHEN treaty_at.keeps_former_rows()
+                       AND current_setting('treaty.internal', true) IS DISTINCT FROM 'true'
+                  THEN treaty_at.keep_branches(xids) END;
   -- Every commit runs this, and one statement costs less than two.
   WITH changes AS (DELETE FROM treaty_at.change WHERE xid = ANY (xids) RETURNING lock, old_key),
        branches AS (DELETE FROM treaty_at.branch WHERE xid = ANY (xids) RETURNING sealed)

@@ -247,28 +247,3 @@ BEGIN
     RETURN;
   END;
 END $$;
-
--- For a locking read in a function or view:
---   SELECT … FROM account a WHERE id = 1 AND treaty_at.wait(a) FOR UPDATE
--- Its cost makes the planner test it last.
-CREATE OR REPLACE FUNCTION treaty_at.wait(table_row anyelement) RETURNS boolean
-LANGUAGE plpgsql STRICT SECURITY DEFINER COST 10000 SET search_path = pg_catalog, pg_temp
-SET enable_seqscan = off SET jit = off AS $$
-DECLARE
-  rel regclass;
-  need bigint;
-BEGIN
-  SELECT c.oid INTO rel FROM pg_type t JOIN pg_class c ON c.oid = t.typrelid
-  WHERE t.oid = pg_typeof(table_row)
-    AND (c.relkind = 'p'
-         OR c.relkind = 'r' AND NOT EXISTS (SELECT FROM pg_inherits WHERE inhparent = c.oid));
-  IF rel IS NULL THEN
-    RAISE 'treaty_at.wait() needs the row of a table without child tables, and got a %;'
-      ' pass the table''s alias',
-      pg_typeof(table_row) USING ERRCODE = 'invalid_parameter_value';
-  END IF;
-  EXECUTE format('SELECT %s FROM (SELECT ($1).*) OLD', treaty_at.row_lock_sql(rel, 'OLD')) INTO need
-    USING table_row;
-  PERFORM treaty_at.guard(treaty_at.current_xid(), rel, need);
-  RETURN true;
-END $$;

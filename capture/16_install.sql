@@ -175,15 +175,15 @@ BEGIN
                  WHERE tgrelid = 'treaty_at.recheck'::regclass AND tgenabled = 'A') THEN
     ALTER TABLE treaty_at.recheck ENABLE ALWAYS TRIGGER recheck;
   END IF;
-  -- As make_private() does, but in one statement for each owner. Two functions that only an older
-  -- script defines keep their privileges, because a join that runs during the upgrade calls them.
+  -- As make_private() does, but in one statement for each owner. Three functions that only an older
+  -- script defines keep their privileges, because a transaction that runs during the upgrade calls them.
   FOR item IN
     SELECT string_agg(DISTINCT p.oid::regprocedure::text, ', ') AS routines,
            string_agg(DISTINCT ', ' || grantee, '') AS roles
     FROM pg_proc p LEFT JOIN treaty_at.grantees(p.proacl, p.proowner) grantee ON true
     WHERE p.pronamespace = 'treaty_at'::regnamespace
       AND (p.proname !~ '^(capture|run_as)_' OR p.proacl IS NULL)
-      AND p.proname NOT IN ('has_compat_0_6', 'is_service_member')
+      AND p.proname NOT IN ('has_compat_0_6', 'is_service_member', 'await_for_hook')
     GROUP BY p.proowner
   LOOP
     EXECUTE format('REVOKE ALL ON FUNCTION %s FROM PUBLIC%s', item.routines, item.roles);
@@ -209,6 +209,7 @@ BEGIN
     treaty_at.has_lock, treaty_at.note_locking, treaty_at.keep_locked_rows, treaty_at.keep_found,
     treaty_at.lock_searches, treaty_at.compile_lock_searches, treaty_at.row_locked_tables,
     treaty_at.keeps_exclusively, treaty_at.keep_lock, treaty_at.drop_kept_locks,
+    treaty_at.is_free, treaty_at.row_lock_query, treaty_at.shows_rival, treaty_at.has_rival,
     -- Reads that wait. They show a caller only the images of tables that it may read whole.
     treaty_at.before_read, treaty_at.after_read, treaty_at.reads_wait, treaty_at.await_fitting,
     treaty_at.await_commit, treaty_at.tables_of, treaty_at.contested, treaty_at.probe_sql,
@@ -218,10 +219,12 @@ BEGIN
     treaty_at.epoch, treaty_at.surroundings, treaty_at.compiled_probes_max, treaty_at.arguments_sql,
     treaty_at.plan_of, treaty_at.plan_with_values, treaty_at.disguise_parameters, treaty_at.only_compares,
     treaty_at.finds_nothing, treaty_at.without_case, treaty_at.names_parent_table,
-    treaty_at.find_fitting, treaty_at.await_found, treaty_at.check_read_time,
+    treaty_at.find_fitting, treaty_at.await_found, treaty_at.check_read_time, treaty_at.await_whole,
+    treaty_at.kept_branches, treaty_at.split_holder, treaty_at.may_be_half_done, treaty_at.half_done,
+    treaty_at.refuse_half_done,
     -- The extension does only what the functions above let the caller do.
     treaty_at.native, treaty_at.is_native, treaty_at.load_native, treaty_at.native_problem,
-    treaty_at.is_hooked, treaty_at.await_for_hook, treaty_at.keep_for_hook, treaty_at.search_for_row,
+    treaty_at.is_hooked, treaty_at.decide_for_hook, treaty_at.keep_for_hook, treaty_at.search_for_row,
     treaty_at.await_locked_holders,
     -- Reports, which show no value of a row.
     treaty_at.state, treaty_at.settings, treaty_at.version, treaty_at.has_agent,

@@ -7,12 +7,16 @@
 --   holder    with `rel` and `need`, a change that is known to matter
 -- That snapshot shows each change and each partner that a scan can see, so the probe needs no former rows.
 -- With `has_run`, the statement may have followed newer versions of rows, and gets a second probe.
-CREATE OR REPLACE FUNCTION treaty_at.await_for_hook(plan text, rel oid, holder text, need bigint,
-                                                    has_run boolean, started timestamptz)
-RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+--
+-- Returns NULL if the statement may go on, 'probe' if a holder's wait needs the plan after all, and with
+-- `may_repeat`, 'repeat' instead of the conflict for a snapshot between two branches.
+CREATE OR REPLACE FUNCTION treaty_at.decide_for_hook(plan text, rel oid, holder text, need bigint,
+                                                     has_run boolean, may_repeat boolean, started timestamptz)
+RETURNS text LANGUAGE plpgsql STABLE AS $$
 DECLARE
-  seen text := pg_catalog.pg_current_snapshot();
+  seen pg_snapshot := pg_catalog.pg_current_snapshot();
   entry jsonb;
+  verdict text;
   ignored text;
 BEGIN
   IF holder IS NULL THEN
@@ -22,15 +26,25 @@ BEGIN
   IF holder IS NULL AND NOT has_run THEN
     entry := treaty_at.find_fitting(entry);
     IF NOT entry ? 'fitting' THEN
-      RETURN false;
+      RETURN NULL;
     END IF;
   END IF;
-  ignored := pg_catalog.set_config('treaty.seen', seen, true);
-  ignored := CASE WHEN holder IS NOT NULL THEN treaty_at.await_commit(holder, rel, need)
-                  WHEN has_run THEN treaty_at.await_fitting(entry) IS NULL
-                  ELSE treaty_at.await_found(entry) END;
+  ignored := pg_catalog.set_config('treaty.seen', seen::text, true);
+  IF holder IS NOT NULL THEN
+    ignored := treaty_at.await_commit(holder, rel, need);
+    verdict := CASE WHEN treaty_at.may_be_half_done(ARRAY[rel], CASE WHEN NOT has_run THEN seen END)
+                    THEN 'probe' END;
+  ELSIF has_run THEN
+    ignored := treaty_at.await_whole(entry);
+  ELSE
+    ignored := treaty_at.await_found(entry);
+    holder := treaty_at.half_done(entry, seen);
+    verdict := CASE WHEN holder IS NOT NULL AND may_repeat THEN 'repeat' END;
+    ignored := CASE WHEN verdict IS NULL THEN treaty_at.refuse_half_done(holder) END;
+  END IF;
   ignored := pg_catalog.set_config('treaty.seen', '', true);
-  RETURN treaty_at.check_read_time(started);
+  ignored := treaty_at.check_read_time(started);
+  RETURN verdict;
 END $$;
 
 -- The result of lock_searches() for one row, or NULL if the table's locks are not kept.

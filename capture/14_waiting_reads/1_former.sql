@@ -25,8 +25,9 @@ BEGIN
   END IF;
   PERFORM treaty_at.configure(jsonb_build_object('wait_reads', wanted));
   IF wanted AND to_regclass('treaty_at.former') IS NULL THEN
-    -- With a holder, an image of a change that `writer` has undone. Without one, a row that
-    -- `writer` has updated or deleted; a NULL image then stands for any row of the table.
+    -- With an xid as its holder, an image of a change that `writer` has undone; with a branch, one that
+    -- it has released (keep_branches()). Without a holder, a row that `writer` has updated or deleted.
+    -- A NULL image stands for any row of the table.
     CREATE UNLOGGED TABLE treaty_at.former (
       rel regclass NOT NULL, writer xid8 NOT NULL, holder text COLLATE "C", image text COLLATE "C");
     CREATE INDEX ON treaty_at.former (rel, writer);
@@ -98,6 +99,34 @@ BEGIN
     WHERE c.xid = me AND i.image IS NOT NULL;
   END IF;
 END $$;
+
+-- A commit calls this before it deletes the images. A snapshot can lie between two local transactions of
+-- one holder, so each of those stays, under the name "XID LOCAL_XACT" and the hash of its row's key.
+CREATE OR REPLACE FUNCTION treaty_at.keep_branches(xids text[]) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+  bytes_max CONSTANT int := 65536; -- a larger branch leaves a mark for each of its tables
+  b record;
+BEGIN
+  FOR b IN SELECT * FROM (SELECT *, count(*) OVER (PARTITION BY xid) AS siblings FROM treaty_at.branch
+                          WHERE xid = ANY (xids)) b WHERE siblings > 1
+  LOOP
+    INSERT INTO treaty_at.former
+    SELECT i.rel, pg_current_xact_id(), concat_ws(' ', b.xid, b.local_xact, hashtext(i.key)), i.image FROM (
+      SELECT c.rel, i.key, i.image
+      FROM treaty_at.change c, LATERAL (VALUES (coalesce(c.old_key, c.new_key), c.old_image),
+                                               (c.new_key, c.new_image)) i (key, image)
+      WHERE b.image_bytes <= bytes_max AND c.xid = b.xid AND c.local_xact = b.local_xact
+        AND i.image IS NOT NULL
+      UNION ALL
+      SELECT unnest(b.tables), NULL, NULL WHERE b.image_bytes > bytes_max) i;
+  END LOOP;
+  RETURN true;
+END $$;
+
+-- The "XID LOCAL_XACT" in a former row's holder, or NULL unless it is from keep_branches().
+CREATE OR REPLACE FUNCTION treaty_at.branch_in(holder text) RETURNS text LANGUAGE sql IMMUTABLE AS $$
+  SELECT pg_catalog.split_part(holder, ' ', 1) || ' ' || nullif(pg_catalog.split_part(holder, ' ', 2), '')
+$$;
 
 -- Agents call this every few seconds. A row's age counts from its writer's commit, which only a
 -- snapshot can date. A writer from the future is a restored dump's.

@@ -155,7 +155,9 @@ BEGIN
     query := format('SELECT treaty_i.holder, %1$s::pg_catalog.oid, treaty_i.lock'
                     ' FROM treaty_at.rival_images(%1$s, %2$s) treaty_i',
                     rel::oid, coalesce(treaty_at.keys_sql(rel, scan -> 'keys'), 'NULL'));
-    IF scan ->> 'test' IS NOT NULL THEN -- otherwise every image fits
+    IF treaty_at.takes_only_free_rows(scan) THEN
+      query := 'SELECT NULL::pg_catalog.text, NULL::pg_catalog.oid, NULL::bigint WHERE false';
+    ELSIF scan ->> 'test' IS NOT NULL THEN -- otherwise every image fits
       query := query || format(
         ', pg_catalog.unnest(ARRAY[treaty_i.image::%s]) %s WHERE treaty_i.image IS NULL OR %s',
         rel, scan ->> 'aliases', scan ->> 'test');
@@ -229,16 +231,19 @@ RETURNS TABLE (xid text, rel regclass, lock bigint, old_key text, new_key text, 
 $$;
 
 -- The images that other transactions have undecided in a table, perhaps only for these primary
--- keys, or have undone since treaty.seen. They are NULL for a caller that may not read every row.
+-- keys, or have undone since treaty.seen. Those that keep_branches() has stored since have their branch
+-- as the holder. Images are NULL for a caller that may not read every row.
 CREATE OR REPLACE FUNCTION treaty_at.rival_images(target oid, keys text[])
 RETURNS TABLE (holder text, lock bigint, image text)
 LANGUAGE plpgsql STABLE SECURITY DEFINER ROWS 5 SET search_path = pg_catalog, pg_temp
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
 SET jit = off AS $$
+DECLARE
+  by_key boolean := keys IS NOT NULL AND treaty_at.may_seek_keys(target);
 BEGIN
   IF NOT treaty_at.keeps_former_rows() THEN
     RETURN;
-  ELSIF keys IS NOT NULL AND treaty_at.may_seek_keys(target) THEN
+  ELSIF by_key THEN
     RETURN QUERY
     SELECT c.xid COLLATE "default", c.lock,
            CASE WHEN (SELECT treaty_at.may_read_images(target)) THEN i.image END COLLATE "default"
@@ -254,8 +259,12 @@ BEGIN
   END IF;
   IF current_setting('treaty.seen', true) <> '' THEN
     RETURN QUERY
-    SELECT f.holder, NULL::bigint, CASE WHEN (SELECT treaty_at.may_read_images(target)) THEN f.image END
-    FROM treaty_at.former_since_seen(target) f WHERE f.holder IS NOT NULL;
+    SELECT coalesce(treaty_at.branch_in(f.holder), f.holder), NULL::bigint,
+           CASE WHEN (SELECT treaty_at.may_read_images(target)) THEN f.image END
+    FROM treaty_at.former_since_seen(target) f
+    WHERE f.holder IS NOT NULL
+      AND (NOT by_key OR split_part(f.holder, ' ', 3) = ''
+           OR split_part(f.holder, ' ', 3) IN (SELECT hashtext(k)::text FROM unnest(keys) k));
   END IF;
 END $$;
 
@@ -264,5 +273,5 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER ROWS 1 SET search_path = pg_catalog, pg
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 BEGIN
   RETURN QUERY SELECT CASE WHEN (SELECT treaty_at.may_read_images(target)) THEN f.image END
-  FROM treaty_at.former_since_seen(target) f;
+  FROM treaty_at.former_since_seen(target) f WHERE treaty_at.branch_in(f.holder) IS NULL;
 END $$;

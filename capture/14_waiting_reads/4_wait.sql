@@ -165,6 +165,16 @@ BEGIN
   RETURN entry - 'fitting';
 END $$;
 
+-- Probes and waits after a statement's run. Fails if it may have seen only a part of a holder's changes.
+CREATE OR REPLACE FUNCTION treaty_at.await_whole(entry jsonb) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+  until pg_snapshot := pg_catalog.pg_current_snapshot();
+BEGIN
+  entry := treaty_at.find_fitting(entry);
+  RETURN CASE WHEN entry ? 'fitting' THEN CASE WHEN treaty_at.await_found(entry)
+    THEN treaty_at.refuse_half_done(treaty_at.half_done(entry, until)) END END;
+END $$;
+
 -- Fails a statement whose snapshot is from `started`, if the former rows since then may be gone.
 CREATE OR REPLACE FUNCTION treaty_at.check_read_time(started timestamptz) RETURNS boolean
 LANGUAGE plpgsql AS $$
@@ -249,7 +259,7 @@ BEGIN
       CONTINUE WHEN treaty_at.finds_nothing(entry, entry ->> 'arguments');
       entry := treaty_at.entry_of(treaty_at.plan_with_values(entry, entry ->> 'arguments'));
     END IF;
-    entry := treaty_at.await_fitting(entry);
+    ignored := treaty_at.await_whole(entry);
   END LOOP;
   IF NOT entry ? 'arguments' THEN
     ignored := treaty_at.reads_wait(); -- fails after --no-wait-reads, which also outdates a compiled probe

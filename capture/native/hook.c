@@ -10,6 +10,9 @@
 #include <nodes/nodeFuncs.h>
 #include <tcop/utility.h>
 
+/* Then the statement gets the conflict. */
+enum { REPEATS_MAX = 10 };
+
 static ExecutorStart_hook_type next_start;
 static ExecutorRun_hook_type next_run;
 static ExecutorFinish_hook_type next_finish;
@@ -55,7 +58,9 @@ static bool is_internal(const QueryDesc *desc, int flags)
 {
 	static const char mark[] = "/* treaty_at */";
 
-	if (InNoForceRLSOperation() && (flags & EXEC_FLAG_SKIP_TRIGGERS))
+	/* The last SELECT of an SQL function has that flag too. */
+	if (InNoForceRLSOperation() && (flags & EXEC_FLAG_SKIP_TRIGGERS) &&
+	    desc->dest->mydest != DestSQLFunction)
 		return true;
 	return depth > 0 &&
 	       (!strncmp(desc->sourceText, mark, strlen(mark)) ||
@@ -114,10 +119,14 @@ static bool watch_node(PlanState *node, void *walk)
 	if (!node || bms_is_member(node->plan->plan_node_id, w->seen))
 		return false;
 	w->seen = bms_add_member(w->seen, node->plan->plan_node_id);
-	if (w->waits && scans_table(node))
-		reads_add_scan(query_of(w), (ScanState *)node, join);
-	else if (IsA(node, LockRowsState))
+	if (w->waits && scans_table(node)) {
+		if (locks_skip_in_scan((ScanState *)node))
+			query_of(w)->skips_in_scan = true;
+		else
+			reads_add_scan(query_of(w), (ScanState *)node, join);
+	} else if (IsA(node, LockRowsState)) {
 		locks_add_node(query_of(w), (LockRowsState *)node);
+	}
 
 	if (IsA(node, HashJoinState) || IsA(node, NestLoopState))
 		w->join = (JoinState *)node;
@@ -131,7 +140,8 @@ static bool watch_node(PlanState *node, void *walk)
 	return false;
 }
 
-static void watch_statement(QueryDesc *desc, bool waits)
+/* True if it must start again with a new snapshot. It has had so many `repeats`. */
+static bool watch_statement(QueryDesc *desc, bool waits, int repeats)
 {
 	const List *subplans = desc->estate->es_subplanstates;
 	/* A worker has no hook, and a cursor's rows may be read after the seal. */
@@ -144,8 +154,15 @@ static void watch_statement(QueryDesc *desc, bool waits)
 	watch_node(desc->planstate, &w);
 	for (int i = 0; i < list_length(subplans); i++)
 		watch_node(list_nth(subplans, i), &w);
-	if (w.q)
-		reads_start(w.q);
+	if (!w.q)
+		return false;
+	w.q->is_repeated = repeats > 0;
+	/* ExecutorFinish() would run a write in a CTE. */
+	w.q->may_repeat = depth == 0 && repeats < REPEATS_MAX &&
+			  !desc->plannedstmt->hasModifyingCTE;
+	reads_start(w.q);
+	w.q->may_repeat = false;
+	return w.q->must_repeat;
 }
 
 static void attach_triggers(const QueryDesc *desc)
@@ -167,7 +184,8 @@ static bool calls_own_function(const PlannedStmt *plan)
 	return false;
 }
 
-static void on_start(QueryDesc *desc, int flags)
+/* As watch_statement(). */
+static bool start(QueryDesc *desc, int flags, int repeats)
 {
 	const PlannedStmt *plan = desc->plannedstmt;
 	bool runs = !(flags & EXEC_FLAG_EXPLAIN_ONLY) && !sql_is_running();
@@ -176,6 +194,7 @@ static void on_start(QueryDesc *desc, int flags)
 			  is_hooked() && !is_internal(desc, flags);
 	bool waits = is_watched && reads_wait();
 	MemoryContext previous;
+	bool must_repeat;
 
 	/* A function may read tables, and nothing can wait in parallel mode. */
 	if (waits && plan->parallelModeNeeded && calls_own_function(plan)) {
@@ -185,15 +204,42 @@ static void on_start(QueryDesc *desc, int flags)
 	}
 	(next_start ? next_start : standard_ExecutorStart)(desc, flags);
 	if (!runs)
-		return;
+		return false;
 	previous = MemoryContextSwitchTo(desc->estate->es_query_cxt);
 	attach_triggers(desc);
-	if (is_watched)
-		watch_statement(desc, waits);
+	must_repeat = is_watched && watch_statement(desc, waits, repeats);
 	MemoryContextSwitchTo(previous);
 	return_to(
 		depth,
 		false); /* the pruning of partitions may have called a function */
+	return must_repeat;
+}
+
+/* Only READ COMMITTED repeats, because every wait under an old snapshot is a conflict. */
+static void on_start(QueryDesc *desc, int flags)
+{
+	bool must_repeat = start(desc, flags, 0);
+
+	for (int repeats = 1; must_repeat; repeats++) {
+		ExecutorFinish(desc);
+		ExecutorEnd(desc);
+		UnregisterSnapshot(desc->snapshot);
+		desc->snapshot = RegisterSnapshot(GetTransactionSnapshot());
+		PushActiveSnapshot(desc->snapshot);
+		must_repeat = start(desc, flags, repeats);
+		PopActiveSnapshot();
+	}
+}
+
+/* Stable functions and parallel workers read under the active snapshot. True if it has pushed one. */
+static bool push_repeated_snapshot(const QueryDesc *desc)
+{
+	const struct query *q = query_find(desc->estate);
+
+	if (!q || !q->is_repeated)
+		return false;
+	PushActiveSnapshot(desc->snapshot);
+	return true;
 }
 
 static bool has_rechecked(const PlanState *node)
@@ -221,6 +267,8 @@ static void check_after_run(const QueryDesc *desc)
 
 static void on_run(QueryDesc *desc, RUN_PARAMETERS)
 {
+	bool has_pushed = push_repeated_snapshot(desc);
+
 	depth++;
 	PG_TRY();
 	{
@@ -234,12 +282,16 @@ static void on_run(QueryDesc *desc, RUN_PARAMETERS)
 		PG_RE_THROW();
 	}
 	PG_END_TRY();
+	if (has_pushed)
+		PopActiveSnapshot();
 	return_to(depth - 1, false);
 }
 
 /* The triggers fire here, and a write in a CTE completes. */
 static void on_finish(QueryDesc *desc)
 {
+	bool has_pushed = push_repeated_snapshot(desc);
+
 	depth++;
 	PG_TRY();
 	{
@@ -253,6 +305,8 @@ static void on_finish(QueryDesc *desc)
 		PG_RE_THROW();
 	}
 	PG_END_TRY();
+	if (has_pushed)
+		PopActiveSnapshot();
 	return_to(depth - 1, false);
 }
 

@@ -6,7 +6,8 @@
 /* One table of a locking clause. */
 struct locked_table {
 	const ExecRowMark *mark;
-	struct rules *rules; /* or NULL */
+	const ExecAuxRowMark *columns; /* of the node's source */
+	struct rules *rules;           /* or NULL */
 	bool may_keep; /* false if keep_found() must look at the role's rights */
 	TupleTableSlot *row;
 };
@@ -16,13 +17,14 @@ struct locker {
 	LockRowsState *node;
 	List *tables;
 	bool keeps, has_key_share;
+	bool only_skips; /* in all its tables, so a row that it has dropped needs no wait */
 	bool must_await; /* a row's lock was unknown */
 	MemoryContext per_row;
 };
 
 /* Who has a row's lock. */
 struct holders {
-	bool has_rival;
+	bool has_rival, has_exclusive_rival;
 	bool is_own, is_own_exclusively; /* by this local transaction */
 };
 
@@ -39,6 +41,7 @@ static struct holders find_holders(const char *me, int64 lock,
 	while (search_next(&s)) {
 		if (!text_is(s.values[CHANGE_XID], me)) {
 			found.has_rival = true;
+			found.has_exclusive_rival |= !s.nulls[CHANGE_PLACE];
 		} else if (DatumGetUInt64(s.values[CHANGE_XACT]) == xact) {
 			found.is_own = true;
 			found.is_own_exclusively |= !s.nulls[CHANGE_PLACE];
@@ -74,11 +77,16 @@ static bool store_kept_lock(const char *me, Datum *v, bool *nulls)
 	return can_store;
 }
 
+static bool is_exclusive_mark(const ExecRowMark *mark)
+{
+	return mark->markType == ROW_MARK_EXCLUSIVE ||
+	       mark->markType == ROW_MARK_NOKEYEXCLUSIVE;
+}
+
 static void keep_lock(const struct locker *l, const struct locked_table *t,
 		      int64 lock, struct holders holders)
 {
-	bool is_exclusive = t->mark->markType == ROW_MARK_EXCLUSIVE ||
-			    t->mark->markType == ROW_MARK_NOKEYEXCLUSIVE;
+	bool is_exclusive = is_exclusive_mark(t->mark);
 	Datum v[CHANGE_COLUMNS] = { 0 };
 	bool nulls[CHANGE_COLUMNS] = { 0 };
 	int level;
@@ -120,19 +128,26 @@ static void await_holders(const struct locker *l)
 			 BOOLOID, BoolGetDatum(l->has_key_share), false });
 }
 
+/* Reads the row into t->row. False if only PL/pgSQL can compute its lock. */
+static bool read_lock(const struct locked_table *t, ItemPointerData place,
+		      int64 *lock)
+{
+	if (!t->rules ||
+	    !table_tuple_fetch_row_version(t->mark->relation, &place,
+					   SnapshotAny, t->row))
+		return false;
+	slot_getallattrs(t->row);
+	return lock_compute(&t->rules->row_lock, t->row, lock);
+}
+
 /* Returns whether a rival has the row's lock. */
 static bool settle_row(struct locker *l, const struct locked_table *t)
 {
 	Relation table = t->mark->relation;
-	ItemPointerData place = t->mark->curCtid;
 	struct holders holders;
 	int64 lock;
 
-	if (t->rules &&
-	    table_tuple_fetch_row_version(table, &place, SnapshotAny, t->row))
-		slot_getallattrs(t->row);
-	if (TTS_EMPTY(t->row) ||
-	    !lock_compute(&t->rules->row_lock, t->row, &lock)) {
+	if (!read_lock(t, t->mark->curCtid, &lock)) {
 		/* That call sets rd_pkindex. */
 		if (l->keeps && RelationGetIndexList(table) &&
 		    table->rd_pkindex)
@@ -152,6 +167,80 @@ static bool settle_row(struct locker *l, const struct locked_table *t)
 		keep_lock_by_sql(l, t);
 	ExecClearTuple(t->row);
 	return holders.has_rival;
+}
+
+/* An old snapshot can show an undone version, and hide a holder. So it waits instead. */
+static bool skips(const ExecRowMark *mark, const struct rules *rules)
+{
+	return mark->waitPolicy == LockWaitSkip &&
+	       !IsolationUsesXactSnapshot() && rules &&
+	       rules->row_lock.columns.n > 0;
+}
+
+bool locks_skip_in_scan(const ScanState *scan)
+{
+	ExecRowMark **marks = scan->ps.state->es_rowmarks;
+	const ExecRowMark *mark =
+		marks ? marks[((Scan *)scan->ps.plan)->scanrelid - 1] : NULL;
+
+	return mark && mark->relation && mark->waitPolicy == LockWaitSkip &&
+	       skips(mark, rules_dup(mark->relation));
+}
+
+/* The table's row in a row of the node's source. NULL if that is from another partition. */
+static ItemPointer place_in(const struct locked_table *t, TupleTableSlot *row)
+{
+	bool is_null;
+	Datum value;
+
+	if (t->mark->rti != t->mark->prti) {
+		value = ExecGetJunkAttribute(row, t->columns->toidAttNo,
+					     &is_null);
+		if (is_null || DatumGetObjectId(value) != t->mark->relid)
+			return NULL;
+	}
+	value = ExecGetJunkAttribute(row, t->columns->ctidAttNo, &is_null);
+	return is_null ? NULL : (ItemPointer)DatumGetPointer(value);
+}
+
+/* Whether a rival's lock conflicts with the clause. Without a `row`, in what the node has just locked. */
+static bool is_held(struct locker *l, TupleTableSlot *row)
+{
+	MemoryContext previous = MemoryContextSwitchTo(l->per_row);
+	bool has_conflict = false;
+
+	for (int i = 0; !has_conflict && i < list_length(l->tables); i++) {
+		const struct locked_table *t = list_nth(l->tables, i);
+		const ItemPointerData *place;
+		struct holders holders;
+		int64 lock;
+
+		if (!skips(t->mark, t->rules) || (!row && !t->mark->ermActive))
+			continue;
+		place = row ? place_in(t, row) : &t->mark->curCtid;
+		if (place && read_lock(t, *place, &lock)) {
+			holders = find_holders(l->q->me, lock, SnapshotSelf);
+			has_conflict = is_exclusive_mark(t->mark)
+					       ? holders.has_rival
+					       : holders.has_exclusive_rival;
+		}
+		ExecClearTuple(t->row);
+	}
+	MemoryContextSwitchTo(previous);
+	MemoryContextReset(l->per_row);
+	return has_conflict;
+}
+
+/* So the row is not locked, which would block its holder. */
+static bool is_held_before_lock(void *locker, TupleTableSlot *row)
+{
+	return is_held(locker, row);
+}
+
+/* A rival can commit locally between that test and the lock. */
+static bool is_held_after_lock(void *locker, TupleTableSlot *unused)
+{
+	return is_held(locker, NULL);
 }
 
 static void after_locked_row(void *locker, TupleTableSlot *row)
@@ -178,8 +267,10 @@ static void note_recheck(void *locker, TupleTableSlot *unused)
 	struct locker *l = locker;
 
 	/* The server also locks a newer version that then fails the conditions. */
-	if (l->node->lr_epqstate.recheckplanstate)
-		l->q->has_rechecked = l->must_await = true;
+	if (l->node->lr_epqstate.recheckplanstate) {
+		l->q->has_rechecked = true;
+		l->must_await |= !l->only_skips;
+	}
 }
 
 static bool has_right(Oid rel, Oid role, AclMode right)
@@ -204,7 +295,9 @@ static bool keeps_locks(const struct query *q)
 void locks_add_node(struct query *q, LockRowsState *node)
 {
 	struct locker *l = palloc0(sizeof(*l));
+	bool skips_any = false;
 
+	l->only_skips = true;
 	for (int i = 0; i < list_length(node->lr_arowMarks); i++) {
 		const ExecAuxRowMark *aux = list_nth(node->lr_arowMarks, i);
 		const ExecRowMark *mark = aux->rowmark;
@@ -214,7 +307,10 @@ void locks_add_node(struct query *q, LockRowsState *node)
 			continue;
 		t = palloc(sizeof(*t));
 		t->mark = mark;
+		t->columns = aux;
 		t->rules = rules_dup(mark->relation);
+		skips_any |= skips(mark, t->rules);
+		l->only_skips &= skips(mark, t->rules);
 		t->may_keep = has_right(mark->relid, GetUserId(), ACL_SELECT) &&
 			      has_right(mark->relid, GetUserId(), ACL_UPDATE) &&
 			      GetUserId() == GetOuterUserId();
@@ -230,9 +326,13 @@ void locks_add_node(struct query *q, LockRowsState *node)
 		q->estate->es_query_cxt, "treaty lock", ALLOCSET_DEFAULT_SIZES);
 	q->lockers = lappend(q->lockers, l);
 	query_watch_node(q, outerPlanState(node),
-			 (struct node_callbacks){ NULL, note_recheck, l });
+			 (struct node_callbacks){
+				 NULL, note_recheck, l,
+				 skips_any ? is_held_before_lock : NULL });
 	query_watch_node(q, &node->ps,
-			 (struct node_callbacks){ NULL, after_locked_row, l });
+			 (struct node_callbacks){ NULL, after_locked_row, l,
+						  skips_any ? is_held_after_lock
+							    : NULL });
 }
 
 void locks_finish_run(struct query *q)

@@ -40,8 +40,11 @@ static void bind_clauses(List **clauses, ParamListInfo values)
 {
 	Node *bound = bind_values((Node *)*clauses, values);
 
-	if (!equal(bound, *clauses))
-		*clauses = (List *)eval_const_expressions(NULL, bound);
+	if (equal(bound, *clauses))
+		return;
+	*clauses = (List *)eval_const_expressions(NULL, bound);
+	fix_opfuncids(
+		(Node *)*clauses); /* a negated operator has no function yet */
 }
 
 static void bind_plans(const List *plans, ParamListInfo values);
@@ -95,7 +98,10 @@ static text *explain(const struct query *q)
 {
 	PlannedStmt *plan = copyObject(q->desc->plannedstmt);
 	ExplainState *out = NewExplainState();
+	int context;
+	Oid user;
 
+	plan->queryId = 0; /* or pg_stat_statements counts another call */
 	if (q->desc->params) {
 		bind_plan(plan->planTree, q->desc->params);
 		bind_plans(plan->subplans, q->desc->params);
@@ -103,10 +109,14 @@ static text *explain(const struct query *q)
 	out->verbose = true;
 	out->format = EXPLAIN_FORMAT_JSON;
 	PushActiveSnapshot(q->estate->es_snapshot);
+	/* Another role may fetch from a function's cursor. An error's abort restores the user. */
+	GetUserIdAndSecContext(&user, &context);
+	SetUserIdAndSecContext(q->user, context | SECURITY_LOCAL_USERID_CHANGE);
 	ExplainBeginOutput(out);
 	ExplainOnePlan(plan, NULL, out, q->desc->sourceText, q->desc->params,
 		       q->desc->queryEnv, EXPLAIN_WITHOUT_STATISTICS);
 	ExplainEndOutput(out);
+	SetUserIdAndSecContext(user, context);
 	PopActiveSnapshot();
 	return cstring_to_text_with_len(out->str->data, out->str->len);
 }
@@ -118,45 +128,53 @@ struct wait {
 	Oid rel;
 	Datum holder;
 	NullableDatum lock;
-	bool has_run;
+	bool has_run, may_repeat;
 };
 
-static void await(struct wait w)
+static const char *await(struct wait w)
 {
-	sql_call("await_for_hook", w.snapshot, 6,
-		 (struct sql_argument[]){
-			 { TEXTOID, PointerGetDatum(w.plan), !w.plan },
-			 { OIDOID, ObjectIdGetDatum(w.rel), !w.rel },
-			 { TEXTOID, w.holder, !w.holder },
-			 { INT8OID, w.lock.value, w.lock.isnull },
-			 { BOOLOID, BoolGetDatum(w.has_run), false },
-			 { TIMESTAMPTZOID, TimestampTzGetDatum(w.started),
-			   false } });
+	return sql_call("decide_for_hook", w.snapshot, 7,
+			(struct sql_argument[]){
+				{ TEXTOID, PointerGetDatum(w.plan), !w.plan },
+				{ OIDOID, ObjectIdGetDatum(w.rel), !w.rel },
+				{ TEXTOID, w.holder, !w.holder },
+				{ INT8OID, w.lock.value, w.lock.isnull },
+				{ BOOLOID, BoolGetDatum(w.has_run), false },
+				{ BOOLOID, BoolGetDatum(w.may_repeat), false },
+				{ TIMESTAMPTZOID,
+				  TimestampTzGetDatum(w.started), false } });
 }
 
-void probe_await_plan(const struct query *q, bool has_run)
+void probe_await_plan(struct query *q, bool has_run)
 {
 	MemoryContext scratch =
 		AllocSetContextCreate(q->estate->es_query_cxt, "treaty probe",
 				      ALLOCSET_DEFAULT_SIZES);
 	MemoryContext previous = MemoryContextSwitchTo(scratch);
+	const char *verdict =
+		await((struct wait){ .snapshot = q->estate->es_snapshot,
+				     .started = q->started,
+				     .plan = explain(q),
+				     .has_run = has_run,
+				     .may_repeat = q->may_repeat });
 
-	await((struct wait){ .snapshot = q->estate->es_snapshot,
-			     .started = q->started,
-			     .plan = explain(q),
-			     .has_run = has_run });
+	q->must_repeat = strcmp(verdict, "repeat") == 0;
 	MemoryContextSwitchTo(previous);
 	MemoryContextDelete(scratch);
 }
 
-void probe_await_holder(const struct query *q, Oid rel, Datum holder,
-			NullableDatum lock)
+bool probe_await_holder(const struct query *q, Oid rel, Datum holder,
+			NullableDatum lock, bool has_run)
 {
-	await((struct wait){ .snapshot = q->estate->es_snapshot,
-			     .started = q->started,
-			     .rel = rel,
-			     .holder = holder,
-			     .lock = lock });
+	const char *verdict =
+		await((struct wait){ .snapshot = q->estate->es_snapshot,
+				     .started = q->started,
+				     .rel = rel,
+				     .holder = holder,
+				     .lock = lock,
+				     .has_run = has_run });
+
+	return strcmp(verdict, "probe") == 0;
 }
 
 void probe_await_table(Oid rel)

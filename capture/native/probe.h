@@ -2,7 +2,7 @@
 #define CAPTURE_NATIVE_PROBE_H
 
 /*
- * Hands a wait to treaty_at.await_for_hook(). Each call returns once the changes that matter
+ * Hands a wait to treaty_at.decide_for_hook(). Each call returns once the changes that matter
  * are committed, and otherwise raises a conflict.
  */
 
@@ -10,11 +10,12 @@
 
 #pragma GCC visibility push(hidden)
 
-/* The statement's probe decides whom it waits for. */
-void probe_await_plan(const struct query *q, bool has_run);
+/* The statement's probe decides whom it waits for. It may set q->must_repeat. */
+void probe_await_plan(struct query *q, bool has_run);
 
-void probe_await_holder(const struct query *q, Oid rel, Datum holder,
-			NullableDatum lock);
+/* True if the probe must decide after all, because the holder had several branches. */
+bool probe_await_holder(const struct query *q, Oid rel, Datum holder,
+			NullableDatum lock, bool has_run);
 
 /* For a read of the whole table under the active snapshot. */
 void probe_await_table(Oid rel);

@@ -29,6 +29,7 @@ struct query *query_new(QueryDesc *desc)
 		.desc = desc,
 		.estate = desc->estate,
 		.me = MemoryContextStrdup(memory, setting_value("treaty.xid")),
+		.user = GetUserId(),
 		.started = GetCurrentStatementStartTimestamp(),
 		.next = queries,
 		.end = { .func = forget_query, .arg = q },
@@ -47,6 +48,15 @@ struct query *query_find(const EState *estate)
 	return q;
 }
 
+static bool is_dropped(const struct watched_node *w, TupleTableSlot *row)
+{
+	for (int i = 0; i < w->n_callbacks; i++)
+		if (w->callbacks[i].drops_row &&
+		    w->callbacks[i].drops_row(w->callbacks[i].argument, row))
+			return true;
+	return false;
+}
+
 static TupleTableSlot *run_watched(PlanState *node)
 {
 	const struct watched_node *w =
@@ -56,7 +66,9 @@ static TupleTableSlot *run_watched(PlanState *node)
 	for (int i = 0; i < w->n_callbacks; i++)
 		if (w->callbacks[i].before_row)
 			w->callbacks[i].before_row(w->callbacks[i].argument);
-	row = w->run(node);
+	do
+		row = w->run(node);
+	while (!TupIsNull(row) && is_dropped(w, row));
 	for (int i = 0; i < w->n_callbacks; i++)
 		if (w->callbacks[i].after_row)
 			w->callbacks[i].after_row(w->callbacks[i].argument,

@@ -14,13 +14,18 @@ struct query {
 	QueryDesc *desc;
 	EState *estate;
 	const char *me;
-	TimestampTz started;  /* no later than its snapshot */
+	Oid user;            /* who has started it */
+	TimestampTz started; /* no later than its snapshot */
+	bool may_repeat;     /* it is the client's own, and has not run yet */
+	bool must_repeat; /* its snapshot lies between two branches of a holder */
+	bool is_repeated;     /* so it has a newer snapshot than its caller */
 	bool is_nested;       /* in a function, trigger or procedure */
 	bool decides_at_once; /* nothing may wait once it runs */
 	bool is_decided;      /* the probe has covered all scans */
 	bool has_rechecked;   /* it has followed a row to a newer version */
-	List *scans;          /* of reads.c */
-	List *lockers;        /* of locks.c */
+	bool skips_in_scan; /* so `scans` lacks one; see locks_skip_in_scan() */
+	List *scans;        /* of reads.c */
+	List *lockers;      /* of locks.c */
 
 	/* Private. */
 	struct query *next;
@@ -29,11 +34,13 @@ struct query {
 	MemoryContextCallback end;
 };
 
-/* Either callback may be NULL. `row` is NULL when the node has no more. */
+/* Each callback may be NULL. `row` is NULL when the node has no more. */
 struct node_callbacks {
 	void (*before_row)(void *argument);
 	void (*after_row)(void *argument, TupleTableSlot *row);
 	void *argument;
+	/* Before after_row(). After true, the node goes on to its next row. */
+	bool (*drops_row)(void *argument, TupleTableSlot *row);
 };
 
 /* After standard_ExecutorStart(). */

@@ -63,7 +63,7 @@ static bool is_conclusive(const struct test *t)
 {
 	const struct conditions *c = t->conditions;
 
-	return list_length(t->w->q->scans) == 1 &&
+	return list_length(t->w->q->scans) == 1 && !t->w->q->skips_in_scan &&
 	       (c->may_test ? c->is_exact : c->has_key);
 }
 
@@ -135,7 +135,8 @@ static bool run_test(struct test *t)
 	for (int i = 0; !needs_probe && i < list_length(t->holders); i++) {
 		const struct holder *holder = list_nth(t->holders, i);
 
-		probe_await_holder(w->q, w->rel, holder->xid, holder->lock);
+		needs_probe = probe_await_holder(w->q, w->rel, holder->xid,
+						 holder->lock, t->is_for_newer);
 	}
 	MemoryContextSwitchTo(previous);
 	return needs_probe;
@@ -360,10 +361,13 @@ static bool leave_to_join(struct scan_watch *w)
 				 is_inner ? INNER_VAR : OUTER_VAR) ||
 	    !load_images(w))
 		return false;
-	query_watch_node(w->q, partner,
-			 (struct node_callbacks){ NULL, after_partner_row, w });
+	query_watch_node(
+		w->q, partner,
+		(struct node_callbacks){ .after_row = after_partner_row,
+					 .argument = w });
 	query_watch_node(w->q, &w->join->ps,
-			 (struct node_callbacks){ NULL, after_joined_row, w });
+			 (struct node_callbacks){ .after_row = after_joined_row,
+						  .argument = w });
 	return true;
 }
 
@@ -392,9 +396,11 @@ void reads_start(struct query *q)
 		struct scan_watch *w = list_nth(q->scans, i);
 
 		if (!w->conditions->is_constant && !q->decides_at_once)
-			query_watch_node(q, &w->scan->ps,
-					 (struct node_callbacks){
-						 before_scanned_row, NULL, w });
+			query_watch_node(
+				q, &w->scan->ps,
+				(struct node_callbacks){
+					.before_row = before_scanned_row,
+					.argument = w });
 		else if (test_scan(w) && !leave_to_join(w))
 			decide_by_probe(q);
 	}

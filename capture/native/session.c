@@ -103,12 +103,14 @@ static NullableDatum invoke(Oid function, Snapshot snapshot, int n,
 	return result;
 }
 
-void sql_call(const char *name, Snapshot snapshot, int n_arguments,
-	      const struct sql_argument *arguments)
+const char *sql_call(const char *name, Snapshot snapshot, int n_arguments,
+		     const struct sql_argument *arguments)
 {
 	struct function f = find_function(get_namespace_oid("treaty_at", true),
 					  name, n_arguments, arguments);
 	MemoryContext scratch, previous;
+	NullableDatum result;
+	const char *answer;
 
 	if (!f.oid)
 		ereport(ERROR, errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
@@ -119,7 +121,7 @@ void sql_call(const char *name, Snapshot snapshot, int n_arguments,
 	previous = MemoryContextSwitchTo(scratch);
 	PG_TRY();
 	{
-		invoke(f.oid, snapshot, n_arguments, arguments);
+		result = invoke(f.oid, snapshot, n_arguments, arguments);
 	}
 	PG_CATCH();
 	{
@@ -133,7 +135,11 @@ void sql_call(const char *name, Snapshot snapshot, int n_arguments,
 	}
 	PG_END_TRY();
 	MemoryContextSwitchTo(previous);
+	answer = f.result_type == TEXTOID && !result.isnull
+			 ? TextDatumGetCString(result.value)
+			 : "";
 	MemoryContextDelete(scratch);
+	return answer;
 }
 
 void sql_raise_swallowed(bool is_failing)

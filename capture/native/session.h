@@ -54,11 +54,11 @@ struct sql_argument {
 };
 
 /*
- * Calls a function of treaty_at as the current user, and drops its result. It gets
- * `snapshot` as its caller's. No hook acts on its statements.
+ * Calls a function of treaty_at as the current user. It gets `snapshot` as its caller's. No
+ * hook acts on its statements. Returns a result of type text, and "" for NULL or any other.
  */
-void sql_call(const char *name, Snapshot snapshot, int n_arguments,
-	      const struct sql_argument *arguments);
+const char *sql_call(const char *name, Snapshot snapshot, int n_arguments,
+		     const struct sql_argument *arguments);
 
 /*
  * If such a call has failed during the client's present statement, a function has caught that

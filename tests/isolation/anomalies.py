@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import SimpleNamespace
 
-from lab import KIND, NATIVE, ROOT, Database, query, treaty, world
+from lab import KIND, ROOT, Database, query, treaty, world
 
 LEVELS = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"]
 BOTH = {"1", "2"}
@@ -55,6 +55,13 @@ ANOMALIES = {
     "G2": (
         "1 count, 2 count, 1 insert c 30, 2 insert d 40, 1 commit, 2 commit",
         lambda o: o.committed == BOTH and o.saw == {"1": [0], "2": [0]},
+    ),
+}
+# Further schedules of an anomaly, for reads that wait without a key.
+VARIANTS = {
+    "G1b": (
+        "1 write a 31, 2 count, 3 write b 99, 1 commit, 3 write b 22, 3 commit, 2 commit",  # 3 begins while 2 waits
+        lambda o: "2" in o.committed and o.saw["2"] == [2],
     ),
 }
 READS = {
@@ -133,9 +140,9 @@ class Actor(threading.Thread):
             world.tc.outcome(self.xid)  # a late phase two would turn an anomaly into a conflict
 
 
-def shows(name, level, shape, read, patience_s):
+def shows(schedule, level, shape, read, patience_s):
     """A step that outlasts `patience_s` counts as blocked, and the schedule goes on without it."""
-    steps, is_anomaly = ANOMALIES[name]
+    steps, is_anomaly = schedule
     steps = [step.split() for step in steps.split(", ")]
     count, commits_each = SHAPES[shape]
     play = SimpleNamespace(level=level, read=read, commits_each=commits_each, databases=DATABASES[:count])
@@ -155,7 +162,7 @@ def shows(name, level, shape, read, patience_s):
             time.sleep(0.005)
     for actor in actors.values():
         actor.join(45)
-        assert not actor.is_alive() and not actor.error, (name, level, shape, read, actor.error or "it is frozen")
+        assert not actor.is_alive() and not actor.error, (steps, level, shape, read, actor.error or "it is frozen")
     final = sorted(row for db in play.databases for row in db.admin(f"SELECT id, n FROM {play.table}"))
     play.rows = [int(n) for _, n in final]
     free_lanes.put(play.table)
@@ -163,8 +170,11 @@ def shows(name, level, shape, read, patience_s):
 
 
 def cell(name, level, patience_s):
+    schedules = [ANOMALIES[name], *([VARIANTS[name]] if name in VARIANTS and KIND == "postgresql" else [])]
+
     def occurs(shapes, read):
-        return any(shows(name, level or LEVELS[0], shape, read, patience_s) for shape in shapes)
+        plays = itertools.product(schedules, shapes)
+        return any(shows(schedule, level or LEVELS[0], shape, read, patience_s) for schedule, shape in plays)
 
     if not level:
         return "Yes" if occurs(SHAPES, "lock") else "No"
@@ -199,9 +209,7 @@ def observe(key):
     return text
 
 
-# A known fault of the extension: a read that has waited gets the state between its holder's two branches.
-KNOWN_FAILURES = {("G1b", "READ COMMITTED"): "Split"} if NATIVE and KIND == "postgresql" else {}
-expected = documented() | KNOWN_FAILURES
+expected = documented()
 keys = list(itertools.product(ANOMALIES, [*LEVELS, None]))
 # PostgreSQL's serializable transactions can fail each other across tables.
 alone = [key for key in keys if KIND == "postgresql" and key[1] == "SERIALIZABLE"]
@@ -211,9 +219,5 @@ with ThreadPoolExecutor(len(LANES)) as pool:
 seen |= {key: observe(key) for key in alone}
 for name in ANOMALIES:
     print(f"| {name} | " + " | ".join(seen[name, level] for level in [*LEVELS, None]) + " |")
-for key, text in KNOWN_FAILURES.items():
-    if seen[key] == documented()[key]:
-        sys.exit(f"{key} is now as documented; remove it from KNOWN_FAILURES")
-    print(f"an expected failure: {key} is {text}, and should be {documented()[key]}")
 wrong = {key: (seen[key], expected.get(key)) for key in keys if seen[key] != expected.get(key)}
 sys.exit(f"seen, and documented: {wrong}" if wrong else 0)

@@ -191,6 +191,38 @@ def test_no_handler_hides_a_conflict(w: CaptureWorld) -> None:
     check_equal("the warnings", db.root.sql(warned), "public.loses(integer)")
 
 
+def test_a_function_below_a_cascade_waits(w: CaptureWorld) -> None:
+    """The server starts an SQL function's last SELECT with the flags of a foreign key's own query."""
+    db = database(
+        w,
+        f"""{SCHEMA}; {FUNCTIONS}; CREATE TABLE line (id int PRIMARY KEY REFERENCES sale ON DELETE CASCADE);
+        INSERT INTO line VALUES (1), (2);
+        CREATE FUNCTION refund() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM in_sql(OLD.id); RETURN OLD; END';
+        CREATE TRIGGER refund BEFORE DELETE ON line FOR EACH ROW EXECUTE FUNCTION refund()""",
+    )
+    reader = db.direct()
+    with holder_of(db, "UPDATE item SET n = 7 WHERE id = 1"):
+        check_equal("who waits", [waits(reader, f"DELETE FROM sale WHERE id = {n}") for n in "12"], [True, False])
+
+
+def test_a_probe_fails_no_right_statement(w: CaptureWorld) -> None:
+    db = database(
+        w,
+        f"""{SCHEMA}; CREATE FUNCTION lent() RETURNS refcursor LANGUAGE plpgsql SECURITY DEFINER AS $$
+        DECLARE c refcursor := 'c';
+        BEGIN OPEN c FOR SELECT i.n FROM sale s JOIN item i ON i.id = s.item WHERE s.n = (SELECT 2); RETURN c; END$$""",
+    )
+    reader = db.admin()
+    reader.sql(f"""CREATE ROLE {db.name}_clerk; GRANT SELECT ON item TO {db.name}_clerk; PREPARE flagged (bool, int) AS
+        SELECT count(*) FROM sale s JOIN item i ON i.id = s.item WHERE (i.n - i.id > 0) = $1 AND s.n = $2""")
+    holder = hold(db, "UPDATE item SET name = 'z' WHERE id = 1")
+    check("a negated comparison", not waits(reader, "EXECUTE flagged(false, 2)", GENERIC))
+    join(reader, f"SET LOCAL ROLE {db.name}_clerk; {only('mergejoin')}")
+    future = db.blocked(reader, "SELECT lent(); FETCH ALL FROM c")
+    db.root.sql(f"SELECT treaty_at.release('{holder}')")
+    check_equal("another role's cursor", (future.result().error, future.result().rows), (None, "c\n2"))
+
+
 def test_a_suspended_portal_waits_for_its_later_rows(w: CaptureWorld) -> None:
     db = database(w, SCHEMA)
     reader, text = db.direct(), "SELECT (SELECT n FROM item WHERE id = k) FROM unnest(ARRAY[2, 1]) k"

@@ -23,8 +23,9 @@ def join(session, level="read committed", hooked=False):
     return session
 
 
-def hold(db, text):
-    xid = next(xids)
+def hold(db, text, xid=""):
+    """Commits a branch of the xid, which by default is a new one."""
+    xid = xid or next(xids)
     db.root.sql(f"SELECT treaty_at.enter('{xid}'); {text}; SELECT treaty_at.close_branch('{xid}', 10000, 0, true)")
     return xid
 

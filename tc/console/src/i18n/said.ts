@@ -162,6 +162,7 @@ const RULES: Rule[] = [
 	[/^it is paused, so the resolution is applied only when it is resumed$/, '事务已暂停，该处理要等恢复后才会执行'],
 	[/^skip a compensation only after you have undone its step by hand$/, '请先手工撤销该步骤，再跳过其补偿'],
 	[/^skip a step only if its work is done$/, '仅在步骤已生效时才可跳过'],
+	[/^that resolution has failed before, and fails again/, '该处理此前已失败，除非障碍已排除，否则会再次失败'],
 	[/^a branch with dirty rows hangs again, unless/, '除非已手工修正，存在脏数据的分支会再次挂起'],
 	[/^the transaction has completed since that revision/, '事务在预览之后已结束，该操作未执行'],
 	[/^"seen" is not that of the present report/, '数据行在显示之后已变化：请重新查看'],

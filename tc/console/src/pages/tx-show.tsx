@@ -268,7 +268,7 @@ function Hung({ tx, onAct }: { tx: TxDetail; onAct: OnAct }) {
 	// Another branch may fail as well and still be retried. Its error is not the cause.
 	const failed = tx.branches.filter((b) => isHung(b) && b.last_error);
 	const errors = (failed.length > 0 ? failed.map((b) => b.last_error!) : tx.last_error ? [tx.last_error] : [])
-		.filter((error) => rows.length + seata.length === 0 || error.startsWith('the resolution is refused: '));
+		.filter((error) => rows.length + seata.length === 0 || (seata.length === 0 && !error.startsWith('rows were changed from outside')));
 	return (
 		<section class="notice bad trouble" aria-labelledby="trouble">
 			<h2 id="trouble">{t('hung.notice')}</h2>

@@ -53,7 +53,7 @@ DECLARE
   holder text;
   ignored text;
 BEGIN
-  IF me = '' OR treaty_at.branch_state() = 'sealed' OR need & 1 = 1 OR NOT (
+  IF me = '' OR treaty_at.branch_state() = 'sealed' OR NOT (
        has_any_column_privilege(treaty_at.caller(), target, 'UPDATE')
        OR has_any_column_privilege(treaty_at.caller(), pg_partition_root(target), 'UPDATE') IS TRUE) THEN
     RAISE 'only an open branch that may update % can keep a lock on its rows', target
@@ -89,6 +89,7 @@ DECLARE
   place tid;
   need bigint;
   key text;
+  parent_locks bigint[];
   is_exclusive boolean;
   was_exclusive boolean;
 BEGIN
@@ -111,12 +112,17 @@ BEGIN
         ' get the values first, and pass them as parameters, as in id = ANY ($1)' END
       USING ERRCODE = 'feature_not_supported';
   END IF;
-  FOR place, need, key IN EXECUTE search ->> 'query'
+  FOR place, need, key, parent_locks IN EXECUTE search ->> 'query'
     USING texts, (SELECT relminmxid FROM pg_catalog.pg_class WHERE oid = rel)
   LOOP
     since_last := since_last + 1;
     EXIT WHEN missing <= 0 AND since_last > further_rows;
     CONTINUE WHEN need IS NULL;
+    -- FOR UPDATE, unlike any weaker clause, also keeps new children out.
+    IF parent_locks <> '{}' AND treaty_at.has_lock(rel, place, 'UPDATE') THEN
+      PERFORM treaty_at.keep_lock(rel, l, key, NULL) FROM pg_catalog.unnest(parent_locks) l
+      WHERE l IS NOT NULL AND treaty_at.keeps_exclusively(l) IS NULL;
+    END IF;
     was_exclusive := treaty_at.keeps_exclusively(need);
     CONTINUE WHEN was_exclusive;
     is_exclusive := treaty_at.has_lock(rel, place, 'NO KEY UPDATE');
@@ -169,15 +175,16 @@ BEGIN
 END $$;
 
 -- For the seal: drops the kept locks of the rows that the local transaction has also written, and gives
--- the others their claims. Returns how many are left in each table.
+-- the others their claims. Returns how many rows of each table have one left.
 CREATE OR REPLACE FUNCTION treaty_at.seal_kept_locks(me text) RETURNS TABLE (target regclass, n bigint)
 LANGUAGE plpgsql AS $$
 DECLARE
   kept record;
   tables regclass[] := '{}';
+  keys text[] := '{}';
 BEGIN
   FOR kept IN
-    SELECT c.ctid, c.rel, c.lock, c.place IS NOT NULL AS is_exclusive FROM treaty_at.change c
+    SELECT c.ctid, c.rel, c.lock, c.new_key, c.place IS NOT NULL AS is_exclusive FROM treaty_at.change c
     WHERE c.xid = me AND c.local_xact = pg_current_xact_id() AND treaty_at.is_kept(c.old_key)
   LOOP
     DELETE FROM treaty_at.change WHERE ctid = kept.ctid AND EXISTS (
@@ -189,13 +196,14 @@ BEGIN
       PERFORM treaty_at.add_claim(me, treaty_at.kept_claim(kept.lock, exclusive => true));
     END IF;
     tables := array_append(tables, kept.rel);
+    keys := array_append(keys, kept.new_key);
   END LOOP;
   IF tables = '{}' THEN
     RETURN;
   ELSIF NOT treaty_at.has_kept_any() THEN
     PERFORM setval('treaty_at.has_kept', 1);
   END IF;
-  RETURN QUERY SELECT t, count(*) FROM unnest(tables) t GROUP BY t;
+  RETURN QUERY SELECT t, count(DISTINCT k) FROM unnest(tables, keys) r (t, k) GROUP BY t;
 END $$;
 
 -- Gives up the kept locks of a local transaction that has not written: when it leaves its global

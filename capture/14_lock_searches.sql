@@ -165,21 +165,26 @@ BEGIN
     WHERE partner IS NOT NULL ORDER BY partner -> 'rows' LIMIT 1);
 END $$;
 
--- A query of the place, the lock and the key of a table's rows. The lock is NULL unless this transaction
--- may have locked the row; $2 is for may_be_locked(). NULL if the table's locks are not kept.
+-- A query of the place, the lock, the key and the `new parent` locks of a table's rows. The lock is NULL unless
+-- this transaction may have locked the row; $2 is for may_be_locked(). NULL if the table's locks are not kept.
 CREATE OR REPLACE FUNCTION treaty_at.candidates_sql(rel regclass, alias text, aliases text, test text,
                                                     sort text, lists_all boolean)
 RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
   key name[] := treaty_at.key_columns(rel);
   suspect text := format('treaty_at.may_be_locked(%s.xmax, $2)', alias);
+  parents text;
 BEGIN
   IF key = '{}' OR NOT treaty_at.is_captured(rel) THEN
     RETURN NULL;
   END IF;
+  SELECT string_agg(DISTINCT treaty_at.reference_lock_sql(fk, of_parent, alias, 'new parent'), ', ')
+  INTO parents FROM treaty_at.foreign_keys(rel) WHERE of_parent;
   RETURN treaty_at.fill(
     'SELECT {alias}.ctid, CASE WHEN {suspect} THEN {lock} END,'
-    ' CASE WHEN {suspect} THEN treaty_at.image(ROW({key})) END FROM ONLY {table} {aliases} WHERE {test}{sort}',
+    ' CASE WHEN {suspect} THEN treaty_at.image(ROW({key})) END,'
+    ' CASE WHEN {suspect} THEN ARRAY[{parents}]::bigint[] END FROM ONLY {table} {aliases} WHERE {test}{sort}',
+    'parents', coalesce(parents, ''),
     'alias', alias, 'suspect', suspect, 'lock', treaty_at.row_lock_sql(rel, alias),
     'key', treaty_at.list_sql(alias, key), 'table', rel::text, 'aliases', aliases,
     'test', concat_ws(' AND ', 'true', test, CASE WHEN NOT lists_all THEN suspect END),

@@ -84,9 +84,8 @@ static bool is_exclusive_mark(const ExecRowMark *mark)
 }
 
 static void keep_lock(const struct locker *l, const struct locked_table *t,
-		      int64 lock, struct holders holders)
+		      int64 lock, bool is_exclusive, struct holders holders)
 {
-	bool is_exclusive = is_exclusive_mark(t->mark);
 	Datum v[CHANGE_COLUMNS] = { 0 };
 	bool nulls[CHANGE_COLUMNS] = { 0 };
 	int level;
@@ -119,6 +118,24 @@ static void keep_lock_by_sql(const struct locker *l,
 			 { OIDOID, ObjectIdGetDatum(t->mark->relid), false },
 			 { TIDOID, PointerGetDatum(&t->mark->curCtid), false },
 			 { BOOLOID, BoolGetDatum(is_key_share), false } });
+}
+
+/* FOR UPDATE keeps new children out, by the `new parent` locks that an INSERT of the row holds. */
+static void keep_parent_locks(const struct locker *l,
+			      const struct locked_table *t)
+{
+	for (int i = 0; i < t->rules->n_rules; i++) {
+		const struct rule *rule = &t->rules->rules[i];
+		int64 lock;
+
+		if (rule->kind != RULE_HOLDS || !rule->is_of_new)
+			continue;
+		if (rule->lock.columns.n == 0)
+			keep_lock_by_sql(l, t);
+		else if (lock_compute(&rule->lock, t->row, &lock))
+			keep_lock(l, t, lock, false,
+				  find_holders(l->q->me, lock, SnapshotSelf));
+	}
 }
 
 static void await_holders(const struct locker *l)
@@ -161,10 +178,13 @@ static bool settle_row(struct locker *l, const struct locked_table *t)
 		holders.has_rival =
 			find_holders(l->q->me, lock, l->q->estate->es_snapshot)
 				.has_rival;
-	if (l->keeps && t->may_keep)
-		keep_lock(l, t, lock, holders);
-	else if (l->keeps)
+	if (l->keeps && t->may_keep) {
+		keep_lock(l, t, lock, is_exclusive_mark(t->mark), holders);
+		if (t->mark->markType == ROW_MARK_EXCLUSIVE)
+			keep_parent_locks(l, t);
+	} else if (l->keeps) {
 		keep_lock_by_sql(l, t);
+	}
 	ExecClearTuple(t->row);
 	return holders.has_rival;
 }

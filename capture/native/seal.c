@@ -190,7 +190,7 @@ static bool add_change(struct seal *seal, const struct search *s)
 		if (!s->nulls[c])
 			seal->image_bytes += DatumGetInt32(DirectFunctionCall1(
 				textoctetlen, s->values[c]));
-	/* A DELETE has no lock here, and no kept lock is odd. */
+	/* A DELETE has no lock here, and a kept lock is a hash. */
 	seal->written_locks[seal->n_changes++] =
 		s->nulls[CHANGE_LOCK] ? 1
 				      : DatumGetInt64(s->values[CHANGE_LOCK]);

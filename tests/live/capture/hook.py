@@ -223,6 +223,26 @@ def test_a_probe_fails_no_right_statement(w: CaptureWorld) -> None:
     check_equal("another role's cursor", (future.result().error, future.result().rows), (None, "c\n2"))
 
 
+def test_a_locked_parent_keeps_children_out(w: CaptureWorld) -> None:
+    """Also a partitioned one, one whose lock only PL/pgSQL computes, and for a snapshot from before the lock."""
+    schema = """CREATE TABLE parent (id {key} PRIMARY KEY, n int) {partitions};
+        CREATE TABLE child (id int PRIMARY KEY, parent {reference} REFERENCES parent); INSERT INTO parent VALUES (1), (2)"""
+    partitions = "PARTITION BY LIST (id); CREATE TABLE all_parents PARTITION OF parent DEFAULT"
+    for key, reference, parts in ("int", "int", ""), ("int", "int", partitions), ("numeric", "int", ""):
+        db = database(w, schema.format(key=key, reference=reference, partitions=parts))
+        locker, rival = db.direct(), db.direct()
+        for clause, is_kept_out in ("FOR UPDATE", True), ("FOR NO KEY UPDATE", False):
+            join(rival, "SET LOCAL treaty.lock_wait = 0", "repeatable read")
+            holder = join(locker)
+            locker.sql(f"SELECT FROM parent WHERE id = 1 {clause}; SELECT treaty_at.seal('{holder}'); COMMIT")
+            states = [rival.attempt("INSERT INTO child VALUES (1, 1)").state == "40001"]
+            rival.sql("ROLLBACK")
+            states.append(waits(rival, "INSERT INTO child VALUES (1, 1)"))
+            check_equal(f"{key} {parts} {clause}", states, [is_kept_out] * 2)
+            check("another parent's child", key == "numeric" or not waits(rival, "INSERT INTO child VALUES (1, 2)"))
+            undo(db, holder)
+
+
 def test_a_suspended_portal_waits_for_its_later_rows(w: CaptureWorld) -> None:
     db = database(w, SCHEMA)
     reader, text = db.direct(), "SELECT (SELECT n FROM item WHERE id = k) FROM unnest(ARRAY[2, 1]) k"

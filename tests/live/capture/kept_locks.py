@@ -145,7 +145,7 @@ def test_a_kept_lock_stops_only_writers_and_lockers_of_its_row(way):
         "SELECT sum(credit) FROM customer",
         "SELECT credit FROM customer WHERE id = 2 FOR UPDATE",
         "UPDATE customer SET credit = 5 WHERE id = 2",
-        "INSERT INTO card VALUES (1, 1)",
+        "INSERT INTO card VALUES (3, 2)",
         *[f"{upsert} customer VALUES (1, 0) ON CONFLICT DO NOTHING"] * (way.name == "capture"),
     ]
     for lock, decision in (LOCK, "commit"), (share, "rollback"):
@@ -161,6 +161,22 @@ def test_a_kept_lock_stops_only_writers_and_lockers_of_its_row(way):
     holder = way.hold("INSERT INTO card VALUES (2, 3)")
     check("a foreign key's check keeps no lock", not way.conflicts("UPDATE customer SET credit = 1 WHERE id = 3"))
     way.end(holder, "rollback")
+
+
+@in_every_way
+def test_only_for_update_keeps_new_children_out(way):
+    """The parser keeps no such lock."""
+    run(way.admin, "INSERT INTO card VALUES (9, 2)")
+    children = ["INSERT INTO card VALUES (1, 1)", "UPDATE card SET customer = 1 WHERE id = 9"]
+    read = LOCK.removesuffix("FOR UPDATE")
+    weaker = [[read + way.share], [WRITE], *[[read + "FOR NO KEY UPDATE"]] * (not way.is_mysql)]
+    for texts in [LOCK], [LOCK, WRITE], [WRITE, LOCK], *weaker:
+        holder = way.hold(*texts)
+        expected = way.name == "capture" and LOCK in texts
+        check_equal(f"the children beside {texts}", [way.conflicts(text) for text in children], [expected] * 2)
+        way.visit(holder, "INSERT INTO card VALUES (2, 1)")
+        way.end(holder, "rollback")
+        check("a child after the decision", not way.conflicts(children[0]))
 
 
 @in_every_way

@@ -194,7 +194,7 @@ BEGIN
   END IF;
   IF current_setting('treaty.kept', true) = 'true' THEN
     FOR rel, row_count IN SELECT * FROM treaty_at.seal_kept_locks(me) LOOP
-      tables := rel || array_remove(tables, rel);
+      tables := CASE WHEN rel = ANY (tables) THEN tables ELSE rel || tables END;
       CONTINUE WHEN n_rows > 0;
       names := treaty_at.names_of(rel);
       RETURN QUERY SELECT names[1], names[2], 'LOCK', row_count, NULL::text;

@@ -67,3 +67,12 @@ BEGIN
   END IF;
   RETURN true;
 END $$;
+
+-- For native/seal.c, which runs as the admin: the kept locks of a branch that has written all their tables.
+CREATE OR REPLACE FUNCTION treaty_at.claim_for_seal(me text) RETURNS boolean
+LANGUAGE plpgsql SET enable_seqscan = off SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan
+SET jit = off AS $$
+BEGIN
+  PERFORM FROM treaty_at.seal_kept_locks(me);
+  RETURN true;
+END $$;

@@ -43,6 +43,7 @@ struct seal {
 	int n_changes, n_kept;
 	int64 image_bytes;
 	List *tables; /* the latest one first */
+	List *kept_tables;
 	int64 written_locks[CHANGES_MAX], kept_locks[CHANGES_MAX];
 	ItemPointerData kept_rows[CHANGES_MAX];
 	Datum server[SERVER_COLUMNS];
@@ -201,6 +202,8 @@ static bool add_kept_lock(struct seal *seal, const struct search *s)
 {
 	if (seal->n_kept == CHANGES_MAX)
 		return false;
+	seal->kept_tables = list_append_unique_oid(
+		seal->kept_tables, DatumGetObjectId(s->values[CHANGE_REL]));
 	seal->kept_locks[seal->n_kept] = DatumGetInt64(s->values[CHANGE_LOCK]);
 	seal->kept_rows[seal->n_kept++] = s->slot->tts_tid;
 	return true;
@@ -331,6 +334,20 @@ static void insert_branch(const struct seal *seal, Relation branches)
 		(bool[5]){ false });
 }
 
+static void settle_kept_locks(struct seal *seal, Relation changes)
+{
+	if (!has_written_kept_rows(seal)) {
+		sql_call("claim_for_seal", seal->snapshot, 1,
+			 &(struct sql_argument){ TEXTOID,
+						 CStringGetTextDatum(seal->xid),
+						 false });
+		return;
+	}
+	for (int k = 0; k < seal->n_kept; k++)
+		simple_table_tuple_delete(changes, &seal->kept_rows[k],
+					  seal->snapshot);
+}
+
 /* False if it has written nothing. */
 static bool store_branch(struct seal *seal)
 {
@@ -344,9 +361,7 @@ static bool store_branch(struct seal *seal)
 				text_hash(seal->xid, strlen(seal->xid)));
 
 	if (can_store) {
-		for (int k = 0; k < seal->n_kept; k++)
-			simple_table_tuple_delete(changes, &seal->kept_rows[k],
-						  seal->snapshot);
+		settle_kept_locks(seal, changes);
 		insert_branch(seal, branches);
 	}
 	store_close(branches);
@@ -400,7 +415,8 @@ const char *branch_seal(const char *xid)
 	CommandCounterIncrement();
 	seal->snapshot = RegisterSnapshot(GetLatestSnapshot());
 	is_sealed = !may_have_escaped(seal->snapshot) && list_changes(seal) &&
-		    has_written_kept_rows(seal) && is_within_limits(seal) &&
+		    !list_difference_oid(seal->kept_tables, seal->tables) &&
+		    is_within_limits(seal) &&
 		    (!seal->tables || store_branch(seal));
 	UnregisterSnapshot(seal->snapshot);
 	if (!is_sealed)

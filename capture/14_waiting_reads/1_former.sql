@@ -105,21 +105,22 @@ END $$;
 CREATE OR REPLACE FUNCTION treaty_at.keep_branches(xids text[]) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
   bytes_max CONSTANT int := 65536; -- a larger branch leaves a mark for each of its tables
-  b record;
+  several text[] := ARRAY(SELECT xid FROM treaty_at.branch WHERE xid = ANY (xids) GROUP BY xid
+                          HAVING count(*) > 1);
 BEGIN
-  FOR b IN SELECT * FROM (SELECT *, count(*) OVER (PARTITION BY xid) AS siblings FROM treaty_at.branch
-                          WHERE xid = ANY (xids)) b WHERE siblings > 1
-  LOOP
+  IF several <> '{}' THEN
     INSERT INTO treaty_at.former
-    SELECT i.rel, pg_current_xact_id(), concat_ws(' ', b.xid, b.local_xact, hashtext(i.key)), i.image FROM (
+    SELECT i.rel, pg_current_xact_id(), concat_ws(' ', b.xid, b.local_xact, hashtext(i.key)), i.image
+    FROM treaty_at.branch b, LATERAL (
       SELECT c.rel, i.key, i.image
       FROM treaty_at.change c, LATERAL (VALUES (coalesce(c.old_key, c.new_key), c.old_image),
                                                (c.new_key, c.new_image)) i (key, image)
       WHERE b.image_bytes <= bytes_max AND c.xid = b.xid AND c.local_xact = b.local_xact
         AND i.image IS NOT NULL
       UNION ALL
-      SELECT unnest(b.tables), NULL, NULL WHERE b.image_bytes > bytes_max) i;
-  END LOOP;
+      SELECT unnest(b.tables), NULL, NULL WHERE b.image_bytes > bytes_max) i
+    WHERE b.xid = ANY (several);
+  END IF;
   RETURN true;
 END $$;
 

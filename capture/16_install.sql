@@ -221,7 +221,7 @@ BEGIN
     treaty_at.finds_nothing, treaty_at.without_case, treaty_at.names_parent_table,
     treaty_at.find_fitting, treaty_at.await_found, treaty_at.check_read_time, treaty_at.await_whole,
     treaty_at.kept_branches, treaty_at.split_holder, treaty_at.may_be_half_done, treaty_at.half_done,
-    treaty_at.refuse_half_done,
+    treaty_at.half_done_anywhere, treaty_at.refuse_half_done,
     -- The extension does only what the functions above let the caller do.
     treaty_at.native, treaty_at.is_native, treaty_at.load_native, treaty_at.native_problem,
     treaty_at.is_hooked, treaty_at.decide_for_hook, treaty_at.keep_for_hook, treaty_at.search_for_row,

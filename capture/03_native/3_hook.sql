@@ -7,11 +7,13 @@
 --   holder    with `rel` and `need`, a change that is known to matter
 -- That snapshot shows each change and each partner that a scan can see, so the probe needs no former rows.
 -- With `has_run`, the statement may have followed newer versions of rows, and gets a second probe.
+-- With `is_shared`, a stable function may read other tables under the same snapshot.
 --
 -- Returns NULL if the statement may go on, 'probe' if a holder's wait needs the plan after all, and with
 -- `may_repeat`, 'repeat' instead of the conflict for a snapshot between two branches.
 CREATE OR REPLACE FUNCTION treaty_at.decide_for_hook(plan text, rel oid, holder text, need bigint,
-                                                     has_run boolean, may_repeat boolean, started timestamptz)
+                                                     has_run boolean, is_shared boolean, may_repeat boolean,
+                                                     started timestamptz)
 RETURNS text LANGUAGE plpgsql STABLE AS $$
 DECLARE
   seen pg_snapshot := pg_catalog.pg_current_snapshot();
@@ -32,13 +34,16 @@ BEGIN
   ignored := pg_catalog.set_config('treaty.seen', seen::text, true);
   IF holder IS NOT NULL THEN
     ignored := treaty_at.await_commit(holder, rel, need);
-    verdict := CASE WHEN treaty_at.may_be_half_done(ARRAY[rel], CASE WHEN NOT has_run THEN seen END)
+    verdict := CASE WHEN treaty_at.may_be_half_done(ARRAY[CASE WHEN is_shared THEN 0 ELSE rel END],
+                                                    CASE WHEN NOT has_run THEN seen END)
                     THEN 'probe' END;
   ELSIF has_run THEN
     ignored := treaty_at.await_whole(entry);
   ELSE
     ignored := treaty_at.await_found(entry);
-    holder := treaty_at.half_done(entry, seen);
+    holder := CASE WHEN is_shared THEN treaty_at.half_done_anywhere(
+      ARRAY(SELECT f ->> 0 FROM pg_catalog.jsonb_array_elements(entry -> 'fitting') f), seen)
+      ELSE treaty_at.half_done(entry, seen) END;
     verdict := CASE WHEN holder IS NOT NULL AND may_repeat THEN 'repeat' END;
     ignored := CASE WHEN verdict IS NULL THEN treaty_at.refuse_half_done(holder) END;
   END IF;

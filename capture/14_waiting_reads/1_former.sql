@@ -102,6 +102,7 @@ END $$;
 
 -- A commit calls this before it deletes the images. A snapshot can lie between two local transactions of
 -- one holder, so each of those stays, under the name "XID LOCAL_XACT" and the hash of its row's key.
+-- The table 0 lists them all.
 CREATE OR REPLACE FUNCTION treaty_at.keep_branches(xids text[]) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
   bytes_max CONSTANT int := 65536; -- a larger branch leaves a mark for each of its tables
@@ -118,7 +119,9 @@ BEGIN
       WHERE b.image_bytes <= bytes_max AND c.xid = b.xid AND c.local_xact = b.local_xact
         AND i.image IS NOT NULL
       UNION ALL
-      SELECT unnest(b.tables), NULL, NULL WHERE b.image_bytes > bytes_max) i
+      SELECT unnest(b.tables), NULL, NULL WHERE b.image_bytes > bytes_max
+      UNION ALL
+      SELECT 0::regclass, NULL, NULL) i
     WHERE b.xid = ANY (several);
   END IF;
   RETURN true;

@@ -46,6 +46,14 @@ BEGIN
     ARRAY(SELECT f ->> 0 FROM pg_catalog.jsonb_array_elements(entry -> 'fitting') f), until);
 END $$;
 
+-- half_done() for these holders' branches in any table, if other statements share the snapshot.
+CREATE OR REPLACE FUNCTION treaty_at.half_done_anywhere(holders text[], until pg_snapshot) RETURNS text
+LANGUAGE plpgsql AS $$
+BEGIN
+  RETURN treaty_at.split_holder(ARRAY(SELECT b FROM pg_catalog.unnest(treaty_at.kept_branches('{0}')) b
+                                      WHERE pg_catalog.split_part(b, ' ', 1) = ANY (holders)), until);
+END $$;
+
 -- Fails unless `holder`, a result of half_done(), is NULL.
 CREATE OR REPLACE FUNCTION treaty_at.refuse_half_done(holder text) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN

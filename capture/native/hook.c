@@ -93,6 +93,15 @@ static bool scans_table(const PlanState *node)
 	       RelationGetNamespace(table) != session_facts()->schema;
 }
 
+static bool calls_own_function(const PlannedStmt *plan)
+{
+	for (int i = 0; i < list_length(plan->invalItems); i++)
+		if (list_nth_node(PlanInvalItem, plan->invalItems, i)
+			    ->cacheId == PROCOID)
+			return true;
+	return false;
+}
+
 struct walk {
 	QueryDesc *desc;
 	struct query *q; /* made at the first node that needs it */
@@ -106,6 +115,8 @@ static struct query *query_of(struct walk *w)
 	if (!w->q) {
 		w->q = query_new(w->desc);
 		w->q->is_nested = depth > 0;
+		w->q->shares_snapshot =
+			depth > 0 || calls_own_function(w->desc->plannedstmt);
 		w->q->decides_at_once = w->decides_at_once;
 	}
 	return w->q;
@@ -173,15 +184,6 @@ static void attach_triggers(const QueryDesc *desc)
 		triggers_attach((ModifyTableState *)desc->planstate);
 	for (int i = 0; i < list_length(in_ctes); i++)
 		triggers_attach(list_nth(in_ctes, i));
-}
-
-static bool calls_own_function(const PlannedStmt *plan)
-{
-	for (int i = 0; i < list_length(plan->invalItems); i++)
-		if (list_nth_node(PlanInvalItem, plan->invalItems, i)
-			    ->cacheId == PROCOID)
-			return true;
-	return false;
 }
 
 /* As watch_statement(). */

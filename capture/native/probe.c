@@ -128,18 +128,19 @@ struct wait {
 	Oid rel;
 	Datum holder;
 	NullableDatum lock;
-	bool has_run, may_repeat;
+	bool has_run, is_shared, may_repeat;
 };
 
 static const char *await(struct wait w)
 {
-	return sql_call("decide_for_hook", w.snapshot, 7,
+	return sql_call("decide_for_hook", w.snapshot, 8,
 			(struct sql_argument[]){
 				{ TEXTOID, PointerGetDatum(w.plan), !w.plan },
 				{ OIDOID, ObjectIdGetDatum(w.rel), !w.rel },
 				{ TEXTOID, w.holder, !w.holder },
 				{ INT8OID, w.lock.value, w.lock.isnull },
 				{ BOOLOID, BoolGetDatum(w.has_run), false },
+				{ BOOLOID, BoolGetDatum(w.is_shared), false },
 				{ BOOLOID, BoolGetDatum(w.may_repeat), false },
 				{ TIMESTAMPTZOID,
 				  TimestampTzGetDatum(w.started), false } });
@@ -155,6 +156,7 @@ void probe_await_plan(struct query *q, bool has_run)
 		await((struct wait){ .snapshot = q->estate->es_snapshot,
 				     .started = q->started,
 				     .plan = explain(q),
+				     .is_shared = q->shares_snapshot,
 				     .has_run = has_run,
 				     .may_repeat = q->may_repeat });
 
@@ -172,6 +174,7 @@ bool probe_await_holder(const struct query *q, Oid rel, Datum holder,
 				     .rel = rel,
 				     .holder = holder,
 				     .lock = lock,
+				     .is_shared = q->shares_snapshot,
 				     .has_run = has_run });
 
 	return strcmp(verdict, "probe") == 0;

@@ -15,7 +15,9 @@ CREATE TABLE account (id int PRIMARY KEY, balance int, note text);
 CREATE TABLE copy (balance bigint);
 CREATE TABLE other (id int PRIMARY KEY, n int);
 INSERT INTO account SELECT generate_series(1, 4), 100; INSERT INTO other VALUES (1, 1), (2, 2);
-CREATE FUNCTION total() RETURNS bigint LANGUAGE plpgsql STABLE AS 'BEGIN RETURN (SELECT sum(balance) FROM account); END'
+CREATE FUNCTION total() RETURNS bigint LANGUAGE plpgsql STABLE AS 'BEGIN RETURN (SELECT sum(balance) FROM account); END';
+CREATE FUNCTION balance_of(k int) RETURNS int LANGUAGE plpgsql STABLE AS
+  'BEGIN RETURN (SELECT balance FROM account WHERE id = k); END'
 """
 RESET = "UPDATE account SET balance = 100, note = NULL"
 DEBIT = "UPDATE account SET balance = balance - 30 WHERE id = 1"
@@ -145,16 +147,24 @@ def test_the_hook_repeats_a_statement_that_has_not_run(w):
         behind(db, reader, f"SELECT ({BY_KEY}), total() FROM account WHERE id = 1", REFUND),
         "100|400",
     )
+    mixed = "SELECT balance + balance_of(2) FROM account WHERE id = 1"
+    check_equal("a function that reads the second branch's row", behind(db, reader, mixed, CREDIT), "200")
     check_equal("a cursor", behind(db, reader, f"DECLARE c CURSOR FOR {SUM}; FETCH c", CREDIT), "400")
     # A join's scans may be tested only while it runs.
     check(JOINED, behind(db, reader, JOINED, CREDIT) in ("200", "a conflict"))
-    for text in "SELECT total()", "COPY account TO STDOUT", f"WITH copied AS (INSERT INTO copy {SUM}) SELECT":
+    for text in (
+        "SELECT total()",
+        "SELECT balance_of(1) + balance_of(2)",
+        "SELECT balance_of(2) + balance_of(1)",
+        "COPY account TO STDOUT",
+        f"WITH copied AS (INSERT INTO copy {SUM}) SELECT",
+    ):
         check_equal(text, behind(db, reader, text, CREDIT), "a conflict")
 
 
 def test_only_a_holder_with_several_branches_leaves_images(w):
     db = database(w, SCHEMA, is_native=False)
-    count = "SELECT count(*) FROM treaty_at.former WHERE holder IS NOT NULL"
+    count = "SELECT count(*) FROM treaty_at.former WHERE holder IS NOT NULL AND rel::oid <> 0"
     release(db, hold(db, f"{DEBIT}; {CREDIT}"))
     check_equal("after one branch", db.root.sql(count), "0")
     release(db, hold(db, LARGE, hold(db, DEBIT)))

@@ -137,6 +137,7 @@ static int emit(struct core *c, const struct answer *a)
 		.detail = a->detail,
 		.existed = a->existed,
 		.maybe_crash = a->maybe_crash,
+		.is_fixed_limit = a->err == E_LIMIT && !a->is_full,
 		.change = a->change,
 		.mark = a->mark,
 	};

@@ -388,7 +388,7 @@ static inline bool request_begins(const struct request *rq)
  *                 an operator's: the transaction has changed, see .revision
  *   E_DEADLOCK    locks: waiting would close a cycle; holder as above
  *   E_TIMEOUT     locks: waited as long as asked; holder as above
- *   E_LIMIT       a limit of the configuration; .text names it
+ *   E_LIMIT       a limit of the configuration; .text names it. See .is_fixed_limit
  *   E_INVALID     .text says what is wrong with the request
  *   E_CLOSED      ask again: the store failed or did not answer a lookup, or the
  *                 coordinator is stopping or on hold
@@ -426,6 +426,8 @@ struct reply {
 	bool existed; /* BEGIN, SAGA_START, MACHINE_PUT, SUBSCRIBE */
 	/* With E_UNKNOWN: an ordinary crash would explain the missing record. */
 	bool maybe_crash;
+	/* With E_LIMIT: no repeat can pass it. Otherwise other work uses up the capacity. */
+	bool is_fixed_limit;
 	/* Of a request with .actor, .revision or .dry_run. What was done, or
 	 * would be: {"before": {"status", "revision"}, "after": {"status"},
 	 * "changes": [sentences]}; and where the transaction is when this

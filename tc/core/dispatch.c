@@ -99,8 +99,6 @@ static const char *begin_limit(const struct core *c, const struct request *rq)
 		return "business key longer than text_max";
 	if (rq->timeout_ms > k->timeout_ms_max)
 		return "timeout longer than timeout_max";
-	if (c->roll.count >= k->gtx_max)
-		return "more active transactions than transactions_max";
 	return NULL;
 }
 
@@ -184,6 +182,10 @@ static int handle_begin(struct core *c, const struct request *rq)
 		return rc;
 	if (rc != OK)
 		return request_deny(c, rq, rc, what);
+	if (c->roll.count >= c->config.gtx_max)
+		return request_refuse_full(
+			c, rq, NULL,
+			"more active transactions than transactions_max");
 	rc = request_key_known(c, rq, &known);
 	if (rc != OK || known)
 		return rc ? rc : request_key_answer(c, rq, known);

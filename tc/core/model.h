@@ -84,6 +84,7 @@ struct answer {
 	struct bytes detail, name, version, change;
 	enum end_mark mark;
 	bool existed, maybe_crash;
+	bool is_full;      /* with E_LIMIT: other work uses up the capacity */
 	bool operated;     /* with the revision of when it leaves */
 	bool skip_retries; /* as in the request */
 };

@@ -117,6 +117,17 @@ int request_refuse(struct core *c, const struct request *rq,
 	return answer_give(c, &a, answer_rests_on(c, g));
 }
 
+int request_refuse_full(struct core *c, const struct request *rq,
+			const struct gtx *g, const char *what)
+{
+	struct answer a =
+		g ? answer_about(rq, E_LIMIT, g) : answer_to(rq, E_LIMIT);
+
+	a.what = what;
+	a.is_full = true;
+	return answer_give(c, &a, g ? answer_rests_on(c, g) : 0);
+}
+
 /* Of a transaction without a record. A branch that comes after a restart asks for no
  * outcome, and is just refused; "unknown" would say that it may have been registered. */
 static bool is_unknown(const struct core *c, const struct request *rq,

@@ -21,6 +21,9 @@ MUST_CHECK int answer_from_tomb(struct core *c, const struct request *rq,
 /* The answer is no. */
 MUST_CHECK int request_refuse(struct core *c, const struct request *rq,
 			      const struct gtx *g, int err, const char *what);
+/* E_LIMIT for a lack of capacity, so a repeat may succeed. `g` may be NULL. */
+MUST_CHECK int request_refuse_full(struct core *c, const struct request *rq,
+				   const struct gtx *g, const char *what);
 /* Keep it until there are numbers. */
 MUST_CHECK int request_park(struct core *c, const struct request *rq);
 

@@ -215,7 +215,7 @@ static int refuse_delivery(struct core *c, struct gtx *g,
 			   const struct request *rq, struct bytes why)
 {
 	if (!fx_ok(&c->fx) ||
-	    request_refuse(c, rq, g, E_LIMIT, (const char *)why.data) != OK)
+	    request_refuse_full(c, rq, g, (const char *)why.data) != OK)
 		return E_NOMEM;
 	if (g->kind == KIND_MESSAGE)
 		message_refused(c, g);

@@ -106,7 +106,7 @@ int publish(struct core *c, struct gtx *g, const struct request *rq)
 		return request_refuse(c, rq, g, E_LIMIT,
 				      "more branches than branches_max");
 	if (!branch_data_fits(c, (uint64_t)rq->application_data.len * topic->n))
-		return request_refuse(c, rq, g, E_LIMIT, BRANCH_DATA_FULL);
+		return request_refuse_full(c, rq, g, BRANCH_DATA_FULL);
 	list_init(&staged);
 	if (stage_publish(c, g, rq, topic, &staged, &ask) != OK) {
 		free_staged(c, &staged);

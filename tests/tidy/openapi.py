@@ -163,27 +163,28 @@ def codes_of(response):
 
 def check_codes():
     table = read("tc/door/http/answer.c")
-    here = dict((code, (int(status), name)) for name, status, code in re.findall(
-        r'\[(PROBLEM_\w+)\] = \{ (\d+), "(\w+)"', table))
-    compare("codes", set(here),
+    problems = re.findall(r'\[(PROBLEM_\w+)\] = \{ (\d+), "(\w+)"', table)
+    here = {(code, int(status)) for _, status, code in problems}
+    known = {code for code, _ in here}
+    compare("codes", known,
             set(schemas["Problem"]["properties"]["code"]["enum"]))
     said = set()
     for name, response in responses.items():
         status, codes = codes_of(response)
         said |= set(codes)
         for code in codes:
-            if here.get(code, (status,))[0] != status:
+            if code in known and (code, status) not in here:
                 wrong.append("%s: %s is not %d" % (name, code, status))
-    compare("codes of answers", set(here), said)
+    compare("codes of answers", known, said)
     door = "".join(read(f) for f in door_files() if f.endswith(".c")
                    and not f.endswith("answer.c"))
-    for code, (_, name) in here.items():
+    for name, _, code in problems:
         if not re.search(r"\b%s\b" % name, door):
             wrong.append("no answer of the door has the code " + code)
     page = read("docs/reference/http-api.md").split("\n## Errors")[1]
     compare("codes in docs/reference/http-api.md", set(re.findall(
         r"`(\w+)`", "".join(row.split("|")[2] for row in page.splitlines()
-                            if re.match(r"\| \d", row)))), set(here))
+                            if re.match(r"\| \d", row)))), known)
 
 
 def door_files():

@@ -399,12 +399,12 @@ int handle_saga_start(struct core *c, const struct request *rq)
 	if (key)
 		return answer_known(c, rq, named_machine(c, rq), key);
 	if (c->roll.count >= c->config.gtx_max)
-		return request_deny(
-			c, rq, E_LIMIT,
+		return request_refuse_full(
+			c, rq, NULL,
 			"more active transactions than transactions_max");
 	/* What its steps answer is taken later: their work is done. */
 	if (!branch_data_fits(c, rq->input.len))
-		return request_deny(c, rq, E_LIMIT, BRANCH_DATA_FULL);
+		return request_refuse_full(c, rq, NULL, BRANCH_DATA_FULL);
 	if (!ids_have(&c->ids, 1))
 		return request_park(c, rq);
 	if (rq->text.len > 0)

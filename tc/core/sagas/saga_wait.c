@@ -76,6 +76,8 @@ static int refuse_step_answer(struct core *c, const struct request *rq,
 
 	if (!fx_ok(&c->fx))
 		return E_NOMEM;
+	if (err == E_LIMIT) /* too many early answers */
+		return request_refuse_full(c, rq, g, (const char *)what.data);
 	return request_refuse(c, rq, g, err, (const char *)what.data);
 }
 

@@ -44,6 +44,7 @@ static const struct {
 	[PROBLEM_VALUE_REFUSED] = { 422, "value_refused", "Value refused" },
 	[PROBLEM_INCOMPLETE] = { 422, "resolution_incomplete",
 				 "Resolution is incomplete" },
+	[PROBLEM_FIXED_LIMIT] = { 422, "limit_reached", "Limit reached" },
 	[PROBLEM_LIMIT] = { 429, "limit_reached", "Limit reached" },
 	[PROBLEM_TOO_MANY] = { 429, "too_many", "Too many requests" },
 	[PROBLEM_INTERNAL] = { 500, "internal", "Internal error" },

@@ -66,7 +66,8 @@ enum http_problem http_problem_of(const struct reply *reply,
 	case E_DEADLOCK:
 		return PROBLEM_DEADLOCK;
 	case E_LIMIT:
-		return PROBLEM_LIMIT;
+		return reply->is_fixed_limit ? PROBLEM_FIXED_LIMIT
+					     : PROBLEM_LIMIT;
 	case E_INVALID:
 		return PROBLEM_BAD_REQUEST;
 	case E_CLOSED:

@@ -598,7 +598,8 @@ def limits():
     xid = begin(timeout_ms=600000)
     while call("register", tcc(), xid=xid).status == 201:
         pass
-    call("register", tcc(), "limit_reached", xid=xid)
+    if call("register", tcc(), "limit_reached", xid=xid).status != 422:
+        complain("register", "a client would wait for room beyond branches_max")
     for key in itertools.count():
         if call("work", {"key": str(key), "status": "open"}, xid=xid).status != 200:
             break
@@ -1370,7 +1371,8 @@ def full():
     """A coordinator that takes no more."""
     world.stop()
     world.start("--machines-max", "1", "--transactions-max", "1")
-    call("begin", {"name": "one more"}, "limit_reached")
+    if call("begin", {"name": "one more"}, "limit_reached").status != 429:
+        complain("begin", "a client would not wait for room in transactions_max")
     call("message", examples("message")["submit"], "limit_reached")
     call("startSaga", {"definition": graph("/ok")}, "limit_reached")
     call("putMachine", dict(examples("putMachine")["machine"], Name="other"),

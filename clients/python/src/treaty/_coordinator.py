@@ -72,13 +72,6 @@ def _redirect_target(server: str, reply: Reply) -> str | None:
     return None
 
 
-def _is_oversized(problem: Mapping[str, Any]) -> bool:
-    """True for a size limit, which no retry can pass. Capacity limits have the same code."""
-    return problem.get("code") == "limit_reached" and bool(
-        re.search(r" longer than \w+_max$", str(problem.get("detail")))
-    )
-
-
 def _traceparent() -> str | None:
     """The W3C header for OpenTelemetry's current span. A program that has one has imported the module."""
     current_span = getattr(sys.modules.get("opentelemetry.trace"), "get_current_span", None)
@@ -200,7 +193,7 @@ class Coordinator:
                 if reply.status == 307:
                     if (leader := _redirect_target(server, reply)) and leader not in tried:
                         queue = [leader, *(s for s in queue if s != leader)]
-                elif reply.status == 429 and not _is_oversized(document):
+                elif reply.status == 429:
                     retry_after = reply.headers.get("Retry-After", "")
                     pause = max(pause, int(retry_after) if retry_after.isdecimal() else 0)
                     break

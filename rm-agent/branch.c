@@ -239,6 +239,22 @@ static int hooked_register(struct treaty_tx *tx, const struct agent_branch *b,
 	return rc;
 }
 
+/* Only a branch with the same resource and data overcomes a failure. */
+static void note_registration(struct treaty_tx *tx,
+			      const struct agent_branch *branch, int rc)
+{
+	const uint64_t hash = hash_bytes(hash_bytes(0, branch->resource),
+					 branch->application_data) |
+			      1;
+
+	if (rc != OK) {
+		scope_note_drop(tx, hash, treaty_last_error());
+		return;
+	}
+	scope_note_success(tx, hash);
+	scope_note_write(tx);
+}
+
 int agent_register(struct treaty_tx *tx, const struct agent_branch *branch,
 		   uint64_t *branch_id, struct agent_conflict *conflict)
 {
@@ -254,10 +270,8 @@ int agent_register(struct treaty_tx *tx, const struct agent_branch *branch,
 	if (rc == OK)
 		rc = hooked_register(tx, branch, branch_id, conflict);
 	/* AT mode reports its statements, some of which it repeats. */
-	if (rc != OK && branch->mode != MODE_AT)
-		scope_note_drop(tx, treaty_last_error());
-	else if (branch->mode != MODE_AT)
-		scope_note_write(tx);
+	if (branch->mode != MODE_AT)
+		note_registration(tx, branch, rc);
 	tx->has_branch = tx->has_branch || rc == OK;
 	handle_leave(tx->t);
 	return rc;

@@ -121,7 +121,7 @@ int treaty_call_start(struct treaty *t, const char *method, const char *target,
 	if (!call || rc != OK) {
 		if (!call)
 			rc = agent_fail(E_NOMEM, "a call: out of memory");
-		scope_note_drop(bound_find(t), treaty_last_error());
+		scope_note_drop(bound_find(t), 0, treaty_last_error());
 		mem_free(&mem_heap, call);
 		return rc;
 	}

@@ -98,20 +98,25 @@ void scope_note_loss(struct treaty_tx *tx, const char *why)
 		scope_lose(tx->scope, why);
 }
 
-bool scope_has_conflict(const struct treaty_tx *tx)
+bool scope_awaits_repeat(const struct treaty_tx *tx)
 {
-	return scope_is_watched(tx) && tx->scope->has_conflict;
+	return scope_is_watched(tx) &&
+	       (tx->scope->has_conflict || tx->scope->has_dropped);
 }
 
 void scope_note_success(struct treaty_tx *tx, uint64_t statement_hash)
 {
-	if (scope_has_conflict(tx) &&
-	    tx->scope->conflict_hash == statement_hash)
+	if (!scope_is_watched(tx))
+		return;
+	if (tx->scope->conflict_hash == statement_hash)
 		tx->scope->has_conflict = false;
+	if (tx->scope->dropped_hash == statement_hash)
+		tx->scope->has_dropped = false;
 }
 
 /* The packages note this only in a callee, but in C an error is easy to overlook. */
-void scope_note_drop(struct treaty_tx *tx, const char *why)
+void scope_note_drop(struct treaty_tx *tx, uint64_t statement_hash,
+		     const char *why)
 {
 	struct scope *s = scope_is_watched(tx) ? tx->scope : NULL;
 
@@ -119,13 +124,14 @@ void scope_note_drop(struct treaty_tx *tx, const char *why)
 		return;
 	if (!s->has_lost && !s->has_conflict)
 		set_reason(s, "its code went on after a failure: ", why);
+	if (s->has_dropped && s->dropped_hash != statement_hash)
+		statement_hash = 0;
+	s->dropped_hash = statement_hash;
 	s->has_dropped = true;
 }
 
 void scope_note_write(struct treaty_tx *tx)
 {
-	if (!scope_is_watched(tx))
-		return;
-	tx->scope->has_attempted = true;
-	tx->scope->has_dropped = false;
+	if (scope_is_watched(tx))
+		tx->scope->has_attempted = true;
 }

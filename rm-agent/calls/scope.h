@@ -35,9 +35,10 @@ struct scope {
 	bool has_lost;        /* for good */
 	bool has_stray_write; /* a native one was sent, and no rollback undoes it */
 	bool has_decline;     /* a callee's thrown decline was handed over */
-	bool has_dropped;     /* until a later write succeeds */
+	bool has_dropped;     /* until .dropped_hash succeeds */
 	bool has_conflict;      /* until .conflict_hash succeeds */
 	uint64_t conflict_hash; /* of a statement; 0: nothing overcomes it */
+	uint64_t dropped_hash;  /* likewise */
 	char why[600];
 
 	/* A served request. */
@@ -73,11 +74,12 @@ void scope_conflict(struct scope *s, uint64_t statement_hash, const char *why);
 /* For the modes. They do nothing unless the scope watches; `tx` may be NULL. */
 void scope_note_conflict(struct treaty_tx *tx, uint64_t statement_hash,
 			 const char *why);
-void scope_note_drop(struct treaty_tx *tx, const char *why);
+void scope_note_drop(struct treaty_tx *tx, uint64_t statement_hash,
+		     const char *why);
 void scope_note_loss(struct treaty_tx *tx, const char *why);
 void scope_note_write(struct treaty_tx *tx);
-/* A statement has succeeded. That matters only while the scope has a conflict. */
+/* A statement has succeeded. That matters only while the scope awaits a repeat. */
 void scope_note_success(struct treaty_tx *tx, uint64_t statement_hash);
-bool scope_has_conflict(const struct treaty_tx *tx);
+bool scope_awaits_repeat(const struct treaty_tx *tx);
 
 #endif

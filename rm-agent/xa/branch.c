@@ -632,7 +632,7 @@ int treaty_xa_run(struct treaty_xa *xa, const char *sql)
 		return rc;
 	rc = db_command(xa->db, sql);
 	tx = treaty_current(xa->r->t);
-	if (rc == OK && scope_has_conflict(tx))
+	if (rc == OK && scope_awaits_repeat(tx))
 		scope_note_success(tx, hash_bytes(0, bytes_of(sql)) | 1);
 	if (rc == OK)
 		return check_still_open(xa);

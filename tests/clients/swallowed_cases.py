@@ -50,6 +50,20 @@ class FailingRelay(Relay):
         return problem(401, "unauthenticated")(None) if self.fails else super().answer(request, body)
 
 
+def log(hook: str) -> Any:
+    return sql(hook, "auto", insert(unique()))
+
+
+def check_failed_registration(s: Service, relay: FailingRelay, hook: str, local: str) -> None:
+    """Another write does not hide it, but the same one overcomes it."""
+    item = unique()
+    write = sql(hook, local, insert(item))
+    for then, status, rows in (log(hook), 500, set()), (write, 200, {item}):
+        relay.fails = True
+        answer = call(s, catch(write), s.meanwhile(lambda _: setattr(relay, "fails", False)), then)
+        same((hook, local, answer, s.items(hook, item)), (hook, local, (status, False), rows))
+
+
 @also_direct
 @adapter_case
 def a_callee_fails_after_a_swallowed_failure(s: Service) -> None:
@@ -59,7 +73,7 @@ def a_callee_fails_after_a_swallowed_failure(s: Service) -> None:
         for hook in hooks if LONG else {db: name for name, db in reversed(hooks.items())}.values():
             s.need_proxy(hook)
             same(
-                (hook, call(callee, catch(sql(hook, "auto", "CREATE TABLE not_undoable (id int)")))),
+                (hook, call(callee, catch(sql(hook, "auto", "CREATE TABLE not_undoable (id int)")), log(hook))),
                 (hook, (500, False)),
             )
             for local in ("auto", "commit"):
@@ -67,8 +81,6 @@ def a_callee_fails_after_a_swallowed_failure(s: Service) -> None:
                 item = unique()
                 write = sql(hook, local, insert(item))
                 if hasattr(s.world, "admin"):  # else the proxy registers
-                    relay.fails = True
-                    same((hook, local, call(callee, catch(write))), (hook, local, (500, False)))
-                    relay.fails = False
+                    check_failed_registration(callee, relay, hook, local)
                 # A duplicate key is the application's own business.
                 same((call(callee, write, catch(write)), s.items(hook, item)), ((200, False), {item}))

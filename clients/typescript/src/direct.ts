@@ -154,7 +154,6 @@ export class Issued {
 	readonly noteResult: Finish | undefined;
 	#text: Text | undefined;
 	#work: Finish | undefined;
-	readonly #finishRepeat: Finish | undefined;
 
 	/** `sql` is undefined if the driver does not show it. */
 	constructor(
@@ -162,11 +161,10 @@ export class Issued {
 		valuesOf: ValuesOf,
 		connection?: object,
 	) {
-		this.noteResult = this.scope?.conflicts.start(sql, valuesOf);
+		this.noteResult = this.scope?.watchStatement(sql, valuesOf);
 		this.writes = this.xid !== undefined && this.text.writes;
 		this.refusal = this.writes ? this.scope?.refusal() : escapeRefusal(sql, connection);
 		if (this.writes && this.scope?.execution) this.scope.execution.hasWorked = true;
-		this.#finishRepeat = this.writes ? this.scope?.startRepeat() : undefined;
 		if (this.scope) this.#work = startStatement(this.writes || this.text.mayWrite ? 'write' : 'other');
 	}
 
@@ -183,7 +181,6 @@ export class Issued {
 
 	finish(error?: unknown): void {
 		noteError(this.scope, error);
-		this.#finishRepeat?.(error);
 		this.#work?.(error);
 	}
 }
@@ -252,8 +249,8 @@ export class DirectSession {
 		// After a timeout the server may take any time, and a failed stream ends only once it has its error.
 		const early = this.wire.status === 'busy';
 		if (!early) await settle();
-		issued.noteResult?.(failure);
 		issued.finish(failure);
+		issued.noteResult?.(failure);
 		call.deliver(failure);
 		if (!early) return;
 		await this.wire.ready();

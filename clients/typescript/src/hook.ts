@@ -115,8 +115,7 @@ export class WorkTracker {
 		const scope = verb === 'write' ? caller : undefined;
 		const claim = caller?.execution && (scope || mayWriteUnseen(text)) ? caller.execution.claim() : undefined;
 		const finish = startStatement(claim ? 'write' : verb);
-		const finishRepeat = scope?.startRepeat();
-		const noteResult = caller?.conflicts.start(text, valuesOf);
+		const noteResult = caller?.watchStatement(text, valuesOf);
 		let isDone = false;
 		const done = ({ error, inTransaction, changed = true, rolledBack = false }: Outcome) => {
 			if (isDone) return;
@@ -124,7 +123,6 @@ export class WorkTracker {
 			this.#claims.note(text, verb, claim, { error, inTransaction, changed, rolledBack });
 			noteError(caller, error);
 			noteResult?.(error);
-			finishRepeat?.(error);
 			const writer = claim ? caller : scope;
 			if (writer && inTransaction && changed && !error)
 				this.#open ??= {

@@ -2,7 +2,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { isConflict, RejectedError } from './errors.js';
 import { type AskedRequest, Execution } from './receipts/execution.js';
-import { NotedConflicts } from './receipts/swallowed.js';
+import { NotedFailures, type ValuesOf } from './receipts/swallowed.js';
 import { COMPAT_FOR_COPIES } from './settings.js';
 
 /** Ends a piece of work, with its error if it failed. Only the first call counts. */
@@ -15,8 +15,8 @@ const DROPPED = 'a statement met a lock conflict, a refusal or a failed registra
  *
  * 1. Its block or middleware creates it, and sets `queues`.
  * 2. Its code runs. Work enters and leaves `#pending`, and callees' receipts add `keys`.
- *    `failed`, `lost`, `declined` and `calleeConflicted` each prevent a success for good. So does `#dropped` until
- *    a later write succeeds, and each of `conflicts` until its own statement does.
+ *    `failed`, `lost`, `declined` and `calleeConflicted` each prevent a success for good. So does each of
+ *    `conflicts` and `#dropped`, until its own statement succeeds.
  * 3. Its code reports success, which sets `closed`: the block's function resolves, or the handler starts its
  *    response. That report cannot cover work that fails afterwards, so such work sets `lost`.
  * 4. `settle()` waits for `#pending`, and returns the reason against a success.
@@ -43,9 +43,7 @@ export class Scope {
 	lost: Error | undefined;
 	/** Its code has received a callee's thrown decline. */
 	declined: Error | undefined;
-	readonly conflicts = new NotedConflicts(() => {
-		if (!this.#droppedByRefusal) this.#dropped = undefined;
-	});
+	readonly conflicts = new NotedFailures();
 	readonly compat = COMPAT_FOR_COPIES;
 	/** The keys from its callees' receipts. */
 	readonly keys = new Set<string>();
@@ -54,9 +52,13 @@ export class Scope {
 	readonly callbacks = { commit: [] as (() => unknown)[], rollback: [] as (() => unknown)[] };
 	readonly #pending = new Map<Finish, string | undefined>();
 	readonly #streams = new WeakSet<Finish>();
-	#dropped: Error | undefined;
-	#droppedByConflict = false;
-	#droppedByRefusal = false;
+	/** A request's failures that Treaty has caused, and that no statement has claimed. Nothing overcomes them. */
+	readonly #unclaimed = new Set<unknown>();
+	/** The errors that a statement has claimed. */
+	readonly #claimed = new WeakSet();
+	/** Those statements, if the error is no conflict. */
+	readonly #dropped = new NotedFailures();
+	#lastDropped: unknown;
 	#wake: (() => void) | undefined;
 
 	constructor(
@@ -68,12 +70,12 @@ export class Scope {
 	}
 
 	get hasDropped(): boolean {
-		return this.#dropped !== undefined;
+		return this.#unclaimed.size > 0 || this.#dropped.any;
 	}
 
 	/** Tells whether it has met a lock conflict, and has not overcome it. */
 	get hasConflict(): boolean {
-		return this.calleeConflicted || this.conflicts.any || (this.hasDropped && this.#droppedByConflict);
+		return this.calleeConflicted || this.conflicts.any || [...this.#unclaimed].some(isConflict);
 	}
 
 	/** The error for new work, once the scope has ended. */
@@ -104,18 +106,27 @@ export class Scope {
 
 	/** Records a request's failure that Treaty has caused, and that a framework may swallow. */
 	drop(error: unknown): void {
-		if (this.kind !== 'request') return;
-		this.#droppedByConflict = (this.hasDropped && this.#droppedByConflict) || isConflict(error);
-		this.#droppedByRefusal = (this.hasDropped && this.#droppedByRefusal) || !isConflict(error);
-		this.#dropped = new Error(`${DROPPED}${error instanceof Error ? `: ${error.message}` : ''}`);
+		if (this.kind !== 'request' || this.#claimed.has(Object(error) as object)) return;
+		this.#unclaimed.add((this.#lastDropped = error));
 	}
 
-	/** Call it at the start of a write, whose success counts as the repeat of the work dropped until then. */
-	startRepeat(): Finish {
-		let repeats = this.#dropped;
+	/** Call it at the start of a statement, and its result once, with the error that the application gets, after `noteError()`. */
+	watchStatement(sql: unknown, valuesOf: ValuesOf): Finish {
+		const conflict = this.conflicts.start(sql, valuesOf);
+		const dropped = this.#dropped.start(sql, valuesOf);
 		return (error) => {
-			if (!error && this.#dropped === repeats) this.#dropped = undefined;
-			repeats = undefined;
+			if (!error) {
+				conflict.succeeded();
+				dropped.succeeded();
+				return;
+			}
+			// Concurrent statements may share the error of opening the key.
+			const own = [error, (error as Error).cause].filter(
+				(each) => this.#unclaimed.delete(each) || this.#claimed.has(Object(each) as object),
+			);
+			for (const each of own) this.#claimed.add(Object(each) as object);
+			if (isConflict(error)) conflict.failed();
+			else if (own.length > 0) dropped.failed();
 		};
 	}
 
@@ -152,6 +163,8 @@ export class Scope {
 		// An execution's response passes, with its mark.
 		const declined = this.execution ? undefined : this.declined;
 		const state = pending().find(Boolean);
-		return this.lost ?? this.#dropped ?? declined ?? (state === undefined ? undefined : new Error(state));
+		const why = this.#lastDropped instanceof Error ? `: ${this.#lastDropped.message}` : '';
+		const dropped = this.hasDropped ? new Error(DROPPED + why) : undefined;
+		return this.lost ?? dropped ?? declined ?? (state === undefined ? undefined : new Error(state));
 	}
 }

@@ -51,9 +51,9 @@ static void note_failure(struct treaty_at *at, struct treaty_tx *tx,
 		scope_note_conflict(tx, hash, treaty_last_error());
 	/* The database's own errors are the application's business, until they cost a commit. */
 	else if (by_database && (is_commit || e->class == DB_LOST))
-		scope_note_drop(tx, e->message);
+		scope_note_drop(tx, hash, e->message);
 	else if (!by_database && (is_commit || rc != E_INVALID))
-		scope_note_drop(tx, treaty_last_error());
+		scope_note_drop(tx, hash, treaty_last_error());
 }
 
 int outcome_end(struct treaty_at *at, struct outcome_watch watch,
@@ -72,10 +72,10 @@ int outcome_end(struct treaty_at *at, struct outcome_watch watch,
 		note_failure(at, watch.tx, run, is_commit, rc);
 	} else if (is_commit && watch.had_failed) {
 		scope_note_drop(
-			watch.tx,
+			watch.tx, 0,
 			"a COMMIT rolled back, because a statement had failed");
 	} else if (!is_commit) {
-		if (scope_has_conflict(watch.tx))
+		if (scope_awaits_repeat(watch.tx))
 			scope_note_success(watch.tx, statement_hash(run));
 		if (glance_starts(sql, writes))
 			scope_note_write(watch.tx);

@@ -354,7 +354,7 @@ TREATY_API int treaty_begin_with(struct treaty *t,
  * treaty_msg_publish() and treaty_saga_start(), need treaty_outside() in `work`.
  *
  * It rolls back if `work` passes over a refused statement or a failed registration,
- * unless a later write succeeds.
+ * unless the same one succeeds later.
  *
  * If an exception or a cancellation leaves `work`, it rolls back and releases `tx`,
  * and does not repeat. To have a conflict repeated, catch its exception in `work`.

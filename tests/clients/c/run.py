@@ -179,6 +179,7 @@ def a_handler_cannot_pass_over_lost_work(db, c):
     else:
         refused = catch(sql(db, "auto", "DROP TABLE items"))
         o.rolls_back(c, call(c.to(), refused))
+        o.rolls_back(c, call(c.to(), refused, o.add(c)))
         o.rolls_back(c, refused, because="went on after a failure")
     o.commits(c, call(c.to(), catch(sql(db, "auto", duplicate)), o.add(c)), paid=1)
 

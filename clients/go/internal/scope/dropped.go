@@ -27,8 +27,21 @@ func (s *Scope) drop(err error) {
 	defer s.mutex.Unlock()
 	s.dropped = fmt.Errorf("%s: %w", droppedText, err)
 	s.droppedConflict = s.droppedConflict || IsConflict(err)
-	s.droppedRefusal = s.droppedRefusal || !IsConflict(err)
+	if !IsConflict(err) {
+		if s.lastRefusal = failureClock.Add(1); s.unclaimed == 0 {
+			s.unclaimed = s.lastRefusal
+		}
+	}
 }
 
-// forgetDropped records a successful repeat. The caller holds the mutex.
-func (s *Scope) forgetDropped() { s.dropped, s.droppedConflict, s.droppedRefusal = nil, false, false }
+// claimRefusal blames a failed call for the refusals since its start, so that its repeat overcomes them.
+// The caller holds the mutex.
+func (s *Scope) claimRefusal(call Issued) {
+	if s.lastRefusal <= call.started {
+		return
+	}
+	s.refusals.note(call.key())
+	if s.unclaimed > call.started {
+		s.unclaimed = 0
+	}
+}

@@ -57,8 +57,8 @@ const (
 //
 //  1. Its block or middleware sets XID, Kind and Execution, which never change.
 //  2. Its code runs. Work enters and leaves pending, and callees' receipts add keys.
-//     Failed, lost, declined and calleeConflict each prevent a success for good. So does dropped until
-//     a later write succeeds, and each of conflicts until its own statement does.
+//     Failed, lost, declined and calleeConflict each prevent a success for good. So does each of
+//     conflicts and refusals until its own statement succeeds, and dropped until all of them have.
 //  3. Its code reports success, which sets closed: the body returns, or the handler starts its
 //     response. That report cannot cover work that fails afterwards, so such work sets lost.
 //  4. Settle waits for pending, and returns the reason against a success.
@@ -91,11 +91,13 @@ type Scope struct {
 	pending         map[*Work]struct{}
 	progress        chan struct{} // closed and replaced whenever work finishes
 	lost            error
-	dropped         error                   // see drop
-	droppedConflict bool                    // a lock conflict is among the dropped work
-	droppedRefusal  bool                    // so is another failure
-	conflicts       map[statementKey]uint64 // with the conflictClock of each
-	declined        error                   // the code has received a callee's thrown decline
+	dropped         error  // see drop
+	droppedConflict bool   // a lock conflict is among the dropped work
+	lastRefusal     uint64 // the failureClock of the last dropped work that is no conflict
+	unclaimed       uint64 // that of the first which belongs to no statement, and so stays; or 0
+	conflicts       failures
+	refusals        failures
+	declined        error // the code has received a callee's thrown decline
 	calleeConflict  bool
 	keys            []string // of the callees' receipts
 	closed, ended   bool
@@ -206,8 +208,6 @@ type Work struct {
 	stream bool
 	// optional work is waited for, but cannot fail the scope.
 	optional bool
-	// repeats is the scope's dropped work at the start of a write, whose success makes up for it.
-	repeats error
 }
 
 // Start adds work to the scope. It fails if the scope's block has ended.
@@ -216,12 +216,11 @@ func (s *Scope) Start(state string) (*Work, error) { return s.start(&Work{scope:
 // StartWrite is Start for one statement.
 func (s *Scope) StartWrite(state string) (*Work, error) {
 	s.mutex.Lock()
-	repeats := s.dropped
 	if s.Execution != nil {
 		s.Execution.attempted = true
 	}
 	s.mutex.Unlock()
-	return s.start(&Work{scope: s, state: state, repeats: repeats})
+	return s.start(&Work{scope: s, state: state})
 }
 
 // StartStream is Start for the body of a callee's response.
@@ -269,9 +268,6 @@ func (w *Work) Finish(err error) {
 	}
 	if err != nil && w.optional && s.closed && s.Execution != nil {
 		s.Execution.withheld = true
-	}
-	if err == nil && s.dropped == w.repeats {
-		s.forgetDropped()
 	}
 	delete(s.pending, w)
 	close(s.progress)

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// This file keeps a scope's lock conflicts until the same statement succeeds.
+// This file keeps a scope's lock conflicts, and a request's refusals, until the same statement succeeds.
 // clients/README.md has the rules, under "Swallowed conflicts".
 
 const valueDepthMax = 16
@@ -18,11 +18,30 @@ const valueDepthMax = 16
 // ErrSwallowedConflict is the result of Settle while a statement's conflict is noted.
 var ErrSwallowedConflict = fmt.Errorf("a statement has met a %w", ErrConflict)
 
-// conflictClock counts the conflicts of the process, because a hook learns a statement's scope only after its start.
-var conflictClock atomic.Uint64
+// failureClock counts the conflicts and refusals of the process, because a hook learns a statement's scope only after its start.
+var failureClock atomic.Uint64
 
 // statementKey is the digest of a call's queries and values. It is zero if no later call can equal it.
 type statementKey [sha256.Size]byte
+
+// failures has the failureClock of each statement's last failure.
+type failures map[statementKey]uint64
+
+func (f *failures) note(key statementKey) {
+	if *f == nil {
+		*f = failures{}
+	}
+	(*f)[key] = failureClock.Add(1)
+}
+
+// overcome forgets the failure that precedes a successful call, and reports whether there was one.
+func (f *failures) overcome(key statementKey, started uint64) bool {
+	noted, ok := (*f)[key]
+	if ok = ok && noted <= started && key != (statementKey{}); ok {
+		delete(*f, key)
+	}
+	return ok
+}
 
 // Issued is a call of the application to its driver.
 type Issued struct {
@@ -33,7 +52,7 @@ type Issued struct {
 
 // Issue records the start of a call.
 func Issue(values any, queries ...string) Issued {
-	return Issued{queries, values, conflictClock.Load()}
+	return Issued{queries, values, failureClock.Load()}
 }
 
 // NotesConflicts reports whether NoteResult has any effect. It accepts a nil receiver.
@@ -50,22 +69,22 @@ func (s *Scope) HasNotedConflict() bool {
 
 // NoteResult takes the result that the application gets for a call. It accepts a nil receiver.
 func (s *Scope) NoteResult(call Issued, err error) {
-	if s == nil || err == nil && !s.HasNotedConflict() || err != nil && !(IsConflict(err) && s.NotesConflicts()) {
+	if !s.NotesConflicts() {
 		return
 	}
 	s.NoteError(err)
-	key := call.key()
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
-	if err != nil {
-		if s.conflicts == nil {
-			s.conflicts = map[statementKey]uint64{}
-		}
-		s.conflicts[key] = conflictClock.Add(1)
-	} else if noted, ok := s.conflicts[key]; ok && noted <= call.started && key != (statementKey{}) {
-		delete(s.conflicts, key)
-		if len(s.conflicts) == 0 && !s.droppedRefusal {
-			s.forgetDropped()
+	switch {
+	case err != nil && IsConflict(err):
+		s.conflicts.note(call.key())
+	case err != nil:
+		s.claimRefusal(call)
+	case len(s.conflicts)+len(s.refusals) > 0:
+		key := call.key()
+		conflict, refusal := s.conflicts.overcome(key, call.started), s.refusals.overcome(key, call.started)
+		if (conflict || refusal) && len(s.conflicts)+len(s.refusals) == 0 && s.unclaimed == 0 {
+			s.dropped, s.droppedConflict = nil, false
 		}
 	}
 }

@@ -2,10 +2,34 @@ package scope
 
 import (
 	"database/sql"
+	"errors"
 	"strings"
 	"testing"
 	"time"
 )
+
+func TestOnlyTheSameStatementOvercomesARefusal(t *testing.T) {
+	const pay = "UPDATE accounts SET n = n - $1"
+	failure := errors.New("the registration failed")
+	for _, isOfStatement := range []bool{true, false} {
+		s := &Scope{XID: "tc:1:5", Kind: Request}
+		if !isOfStatement {
+			s.drop(failure)
+		}
+		refused := Issue(30, pay)
+		s.drop(failure)
+		s.NoteResult(refused, failure)
+		s.NoteResult(Issue(30, "INSERT INTO log VALUES ($1)"), nil)
+		s.NoteResult(Issue(1, pay), nil)
+		if s.Settle(0) == nil {
+			t.Error("another statement has overcome the refusal")
+		}
+		s.NoteResult(Issue(30, pay), nil)
+		if err := s.Settle(0); (err == nil) != isOfStatement {
+			t.Errorf("only the statement has failed: %t; got %v", isOfStatement, err)
+		}
+	}
+}
 
 func TestOnlyTheSameStatementOvercomesAConflict(t *testing.T) {
 	const read = "SELECT n FROM items WHERE id = $1"

@@ -5,7 +5,7 @@ import logging
 import os
 import re
 from collections.abc import Awaitable, Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from copy import deepcopy
 from dataclasses import dataclass, field
@@ -16,7 +16,7 @@ from weakref import WeakValueDictionary
 
 from ._coordinator import Coordinator
 from ._dependency import in_threaded_dependency, in_threaded_stream, spans_yield
-from ._errors import Conflict, Error, InvalidXid, conflict_key, conflict_row, is_conflict, is_refusal
+from ._errors import Conflict, Error, InvalidXid, conflict_row, failure_key, is_conflict, is_refusal
 from ._generator import is_on_stack, thread_or_task, yielding_frame
 
 log = logging.getLogger("treaty")
@@ -44,6 +44,20 @@ _NEEDS_MIDDLEWARE = (
 _CALLEE_CONFLICT = "a called service met a lock conflict; run the transaction again"
 _SWALLOWED = "a statement met a lock conflict, and was not repeated; run the transaction again"
 _DROPPED = "a statement met a lock conflict, a refusal or a failed registration, and was not repeated"
+_NO_STATEMENT = object()
+
+
+def _new_failure_key(error: BaseException) -> object:
+    key = vars(error)["treaty_failure"] = object()
+    return key
+
+
+def _copy_of(statement: object) -> object:
+    """The application may fill the same list of values anew. None if they cannot be copied, as a generator."""
+    try:
+        return deepcopy(statement)
+    except Exception:
+        return None
 
 
 class Outcome:
@@ -124,13 +138,6 @@ class ScopeKind(Enum):
     BLOCK = auto()  # it began the transaction
 
 
-@dataclass(eq=False, frozen=True)
-class Dropped:
-    """The failures that Treaty has caused since a request's last write. Each failure makes a new one."""
-
-    is_conflict: bool
-
-
 @dataclass(eq=False)
 class Binding:
     """The part of one block or request in a global transaction, or in none.
@@ -142,8 +149,8 @@ class Binding:
        - `failed`: a nested block or a try has rolled the transaction back.
        - lose(): work has failed without the application's knowledge.
        - `decline`: a callee has thrown. An execution's response still passes, with TX-Thrown.
-       - `callee_conflicted`, for good, and `conflicts`, until the same statement succeeds.
-       - `dropped`, until the request's next write succeeds.
+       - `callee_conflicted`, for good.
+       - `conflicts`, and a request's `dropped`, until the same statement succeeds.
        - An execution's `has_escaped`, `refusal` and `is_withheld`, which cost only the receipt.
     3. Its code returns. A block or an RPC sets `closing`, and waits for `calls`.
     4. `ended` refuses further work. unfinished() decides between success and failure,
@@ -169,7 +176,8 @@ class Binding:
     conflict_row: str | None = None  # of the last conflict that named one
     conflicts: dict[object, object] = field(default_factory=dict)  # each one's statement, if that is comparable
     decline: str | None = None  # names the first call whose thrown decline the code has received
-    dropped: Dropped | None = None
+    dropped: dict[object, object] = field(default_factory=dict)  # as `conflicts`, for other failures that Treaty caused
+    has_dropped_conflict: bool = False  # of no statement, so nothing overcomes it
     queues: bool = False  # retry() will queue for a held row, so a statement waits only briefly
     closing: bool = False  # the block's body has returned, and cannot see further errors
     ended: bool = False
@@ -218,7 +226,7 @@ class Binding:
 
     @property
     def has_open_conflict(self) -> bool:
-        return self.callee_conflicted or bool(self.dropped and self.dropped.is_conflict) or bool(self.conflicts)
+        return self.callee_conflicted or self.has_dropped_conflict or bool(self.conflicts)
 
     def check_conflicts(self) -> None:
         if self.conflicts:
@@ -253,28 +261,29 @@ class Binding:
             self.conflicted = True
         if self.execution and self.is_read_only and is_refusal(error):  # a write inside a function
             self.execution.refusal = "the database has refused a write for a participant's call"
-        if conflict_key(error) in self.conflicts:  # a write does not overcome that one, and a read may
+        if failure_key(error) in self.conflicts:
             return
         if self.xid and self.kind is ScopeKind.REQUEST and (is_conflict(error) or is_refusal(error)):
-            self.drop_work(is_conflict(error))
+            self.has_dropped_conflict |= is_conflict(error)
+            self.drop_work(error)
 
-    def drop_work(self, is_conflict: bool = False) -> None:
-        had_conflict = bool(self.dropped and self.dropped.is_conflict)
-        self.dropped = Dropped(had_conflict or is_conflict)
+    def drop_work(self, error: BaseException) -> None:
+        """Nothing overcomes the failure, unless note_statement_error() then names its statement."""
+        if failure_key(error) not in self.dropped:
+            self.dropped[_new_failure_key(error)] = _NO_STATEMENT
 
     def note_statement_error(self, error: BaseException, statement: object = None) -> None:
-        """As note_error(), for a hook. If several layers see one conflict, the innermost names its statement."""
+        """As note_error(), for a hook. If several layers see one failure, the innermost names its statement."""
         if (
             self.xid
             and self.kind in (ScopeKind.BLOCK, ScopeKind.REQUEST)
             and is_conflict(error)
-            and conflict_key(error) not in self.conflicts
+            and failure_key(error) not in self.conflicts
         ):
-            key = vars(error)["treaty_conflict"] = object()
-            self.conflicts[key] = None
-            with suppress(Exception):  # the values may be a generator
-                self.conflicts[key] = deepcopy(statement)  # the application may fill the same list anew
+            self.conflicts[_new_failure_key(error)] = _copy_of(statement)
         self.note_error(error)
+        if self.dropped.get(key := failure_key(error)) is _NO_STATEMENT:
+            self.dropped[key] = _copy_of(statement)
 
     def lose(self, why: str) -> None:
         self.watch(why, lambda: True, why)
@@ -296,15 +305,6 @@ class Binding:
             raise
         finally:
             del self.calls[key]
-
-    @contextmanager
-    def writing(self) -> Iterator[None]:
-        """Marks a write in flight. Its success counts as the repeat of work that was dropped before its start."""
-        repeats = self.dropped
-        with self.in_flight(WRITE):
-            yield
-        if self.dropped is repeats:
-            self.dropped = None
 
     def unfinished(self, final: bool = True, reports_success: bool = True) -> str | None:
         """The reason why the work is not complete, or None.

@@ -14,7 +14,7 @@ from django.db import DatabaseError, connections, transaction
 from django.db.backends.base.base import NO_DB_ALIAS, BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 
-from ._context import Binding, current_binding, outside
+from ._context import WRITE, Binding, current_binding, outside
 from ._coordinator import in_test_mode
 from ._direct.session import METHOD_TEXTS, BlockingSession, Session, iterate, target_of
 from ._errors import conflict_row, sqlstate
@@ -182,7 +182,7 @@ def _execute_proxied(execute: Callable[..., Any], sql: Any, params: Any, many: b
     writes = binding.xid and may_write(sql)
     text, counted = text_of(sql, connection.connection), None if many else context.get("cursor")
     with (
-        binding.writing() if writes else nullcontext(),
+        binding.in_flight(WRITE) if writes else nullcontext(),
         _proxied(connection).blocking(BlockingIO(), text, counted, lambda: not connection.autocommit),
     ):
         if writes and not local and not connection.autocommit:

@@ -193,9 +193,9 @@ def is_mysql_duplicate(error: BaseException) -> bool:
     return has_errno(error, 1062)
 
 
-def conflict_key(error: BaseException) -> object:
-    """The key under which a scope has noted the conflict of the error or its cause, or None."""
-    return next(filter(None, (vars(cause).get("treaty_conflict") for cause in _causes(error))), None)
+def failure_key(error: BaseException) -> object:
+    """The key under which a scope has noted the error or its cause, or None."""
+    return next(filter(None, (vars(cause).get("treaty_failure") for cause in _causes(error))), None)
 
 
 def rollback_hung(error: BaseException) -> bool:

@@ -13,7 +13,7 @@ from weakref import WeakKeyDictionary
 from sqlalchemy import Dialect
 from sqlalchemy.util.concurrency import in_greenlet
 
-from ._context import current_binding, current_xid
+from ._context import WRITE, current_binding, current_xid
 from ._coordinator import in_test_mode
 from ._direct.rows import is_server_side
 from ._direct.session import METHOD_TEXTS, BlockingSession, Session, Target, iterate
@@ -357,7 +357,7 @@ class _Checkout:
         dialect, dbapi, binding = self._dialect, self._dbapi, current_binding()
         writes = bool(binding.xid) and may_write(sql)
         autocommit = dialect.detect_autocommit_setting(dbapi)
-        with binding.writing() if writes else nullcontext(), self.lock.statement():
+        with binding.in_flight(WRITE) if writes else nullcontext(), self.lock.statement():
             if writes and not autocommit and not (self.local and self.local.binding is binding):
                 mine: LocalTransaction = LocalTransaction(
                     binding, lambda: self.local is mine and self._in_transaction() is not False

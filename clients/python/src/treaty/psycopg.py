@@ -19,7 +19,7 @@ from psycopg.pq import TransactionStatus
 from psycopg.rows import Row
 
 from . import _barrier
-from ._context import Binding, current_binding, log, use
+from ._context import WRITE, Binding, current_binding, log, use
 from ._coordinator import check_environment, in_test_mode
 from ._direct.session import Session, Stream, target_of
 from ._errors import Error
@@ -391,7 +391,7 @@ class _Hook(psycopg.BaseConnection[Any]):
             return
         binding = current_binding()
         writes = bool(binding.xid) and may_write(sql) and not ends_transaction(sql)
-        with binding.writing() if writes else nullcontext():
+        with binding.in_flight(WRITE) if writes else nullcontext():
             yield from super()._start_query()
             try:
                 yield from self._exec_command(set_xid_sql().encode())

@@ -11,7 +11,7 @@ from sqlalchemy.engine.default import DefaultExecutionContext
 
 from . import _barrier, _raw, _session
 from ._sessions import attempt
-from ._context import current_binding, current_xid
+from ._context import WRITE, current_binding, current_xid
 from ._coordinator import check_environment, in_test_mode
 from ._direct.links import query_of
 from ._direct.session import iterate
@@ -162,7 +162,7 @@ def _run_statement(method: str, cursor: Any, statement: str, *rest: Any) -> bool
     if needs_xid and binding.xid and may_write(statement):
         # _after_execute() or _on_error() ends it.
         context.treaty_write = ExitStack()
-        context.treaty_write.enter_context(binding.writing())
+        context.treaty_write.enter_context(binding.in_flight(WRITE))
         transaction = connection.get_transaction()
         if transaction and not _local(connection) and not _in_autocommit(connection):
             _locals[id(transaction)] = LocalTransaction(binding, lambda: transaction.is_active)

@@ -1,9 +1,8 @@
-// Keeps a scope's lock conflicts until the same statement succeeds. "Swallowed conflicts" in clients/README.md has the rules.
+// Keeps a scope's lock conflicts and refusals until the same statement succeeds. "Swallowed conflicts" in clients/README.md has the rules.
 import { createHash } from 'node:crypto';
-import { isConflict } from '../errors.js';
 import { classify } from '../pg-text.js';
 
-/** Returns a statement's values, or undefined if the driver does not show them. It is called only after a conflict. */
+/** Returns a statement's values, or undefined if the driver does not show them. It is called only after a failure. */
 export type ValuesOf = () => unknown;
 
 /** Returns a text that only equal values share. Throws for a value that may have hidden state, or a cycle. */
@@ -36,30 +35,24 @@ function keyOf(sql: unknown, valuesOf: ValuesOf): string | undefined {
 	}
 }
 
-export class NotedConflicts {
-	/** The number of each statement's last conflict. */
+export class NotedFailures {
+	/** The number of each statement's last failure. */
 	readonly #noted = new Map<string | undefined, number>();
 	#count = 0;
-
-	/** `onOvercome` runs when the last one is forgotten. */
-	constructor(private readonly onOvercome: () => void) {}
 
 	get any(): boolean {
 		return this.#noted.size > 0;
 	}
 
-	/** Call it at the start of a statement, and its result once, with the error that the application gets. */
-	start(sql: unknown, valuesOf: ValuesOf): (error: unknown) => void {
+	/** Call it at the start of a statement. */
+	start(sql: unknown, valuesOf: ValuesOf): { failed(): void; succeeded(): void } {
 		const started = this.#count;
-		return (error) => {
-			if (error ? !isConflict(error) : !this.any) return;
-			const key = keyOf(sql, valuesOf);
-			if (error) {
-				this.#noted.set(key, ++this.#count);
-			} else if (key !== undefined && (this.#noted.get(key) ?? Infinity) <= started) {
-				this.#noted.delete(key);
-				if (!this.any) this.onOvercome();
-			}
+		return {
+			failed: () => void this.#noted.set(keyOf(sql, valuesOf), ++this.#count),
+			succeeded: () => {
+				const key = this.any ? keyOf(sql, valuesOf) : undefined;
+				if (key !== undefined && (this.#noted.get(key) ?? Infinity) <= started) this.#noted.delete(key);
+			},
 		};
 	}
 }

@@ -81,7 +81,7 @@ async def _open(binding: Binding, execution: Execution, io: AsyncIO) -> None:
         work = {"key": execution.key, "status": "open", "resource": execution.resource}
         await post_work(binding, io, f"opening the work of {execution.resource}", work)
     except Error as error:
-        binding.drop_work()
+        binding.drop_work(error)
         if error.code != "wrong_state":
             error.args = (
                 f"{error}; to give receipts, this service needs TREATY_COORDINATOR_URL and a token."

@@ -133,7 +133,7 @@ def _in_flight(binding: Binding, text: Text) -> AbstractContextManager[None]:
     if binding.xid and (text.writes or text.may_write and not binding.ended):
         if binding.execution and text.writes:
             binding.execution.has_attempted = True
-        return binding.writing() if text.writes else binding.in_flight(WRITE)
+        return binding.in_flight(WRITE)
     return _NO_WORK
 
 

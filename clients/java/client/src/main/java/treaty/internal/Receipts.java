@@ -139,11 +139,13 @@ public final class Receipts {
             coordinator.send(request(coordinator, key, "open"));
             openAt = coordinator;
         } catch (TreatyException e) {
-            scope.drop(e);
             String text = e.getMessage() + "; the caller of " + route + " asks for a receipt, so this service needs"
                     + " TREATY_COORDINATOR_URL and a token, unless the caller lists it in TREATY_NO_RECEIPTS";
-            throw e instanceof UnavailableException ? new UnavailableException(text, e.xid(), e.code(), e.getCause())
+            TreatyException failure = e instanceof UnavailableException
+                    ? new UnavailableException(text, e.xid(), e.code(), e.getCause())
                     : "wrong_state".equals(e.code()) ? e : new RejectedException(text, e.xid(), e.code(), null);
+            scope.drop(failure);
+            throw failure;
         }
     }
 

@@ -25,7 +25,7 @@ import treaty.Treaty;
  *     <li>{@code lost}: work has failed, and the code may not know. It is final.
  *     <li>{@code declined}: the code has got a callee's thrown decline. It is final, but an execution's response passes.
  *     <li>{@code statementConflicts}: a statement has met a lock conflict, and has not succeeded since.
- *     <li>{@code dropped}: Treaty has failed a callee's statement, and no write has succeeded since.
+ *     <li>{@code dropped}: Treaty has failed a callee's statement, and it has not succeeded since.
  *     <li>{@code rollbackOnly}, {@code failed}: the block's code wants a rollback; a rollback has been requested.
  *     </ul>
  *     {@code conflicted} and {@code openConflict} say that a failure is worth another attempt, and {@code answered}
@@ -54,10 +54,10 @@ public final class Scope {
 
     private final String xid;
     private final boolean block;
-    private final AtomicReference<Problem> dropped = new AtomicReference<>();
+    private final StatementFailures dropped = new StatementFailures();
     /** The last own conflict that no later write has overcome. */
     private final AtomicReference<Throwable> openConflict = new AtomicReference<>();
-    private final StatementConflicts statementConflicts = new StatementConflicts();
+    private final StatementFailures statementConflicts = new StatementFailures();
     private final AtomicReference<Problem> declined = new AtomicReference<>();
     private final IncomingCall request;
     private final Receipts receipts;
@@ -304,7 +304,12 @@ public final class Scope {
 
     /** Records a request's failure that Treaty has caused, and that a framework may swallow. */
     public void drop(Throwable cause) {
-        dropped.set(new Problem(DROPPED, cause));
+        drop(null, cause);
+    }
+
+    /** As {@link #drop(Throwable)}, for a statement whose repeat overcomes the failure. */
+    public void drop(Object[] statement, Throwable cause) {
+        dropped.add(statement, cause);
     }
 
     /** Records a statement's lock conflict. The statement is its texts and values, or null if nothing can repeat it. */
@@ -314,22 +319,22 @@ public final class Scope {
 
     /** Returns a statement's lock conflict that still stands, or null. */
     public Problem statementConflict() {
-        List<StatementConflicts.Conflict> open = statementConflicts.open();
+        List<StatementFailures.Failure> open = statementConflicts.open();
         return open.isEmpty() ? null
                 : new Problem("a statement met a lock conflict, and its error was ignored", open.get(0).error());
     }
 
-    /** Call it before a statement, and run the result after its success. Any write is the repeat of dropped work. */
+    /** Call it before a statement, and run the result after its success. */
     public Runnable startRepeat(boolean writes, Supplier<Object[]> statement) {
-        Problem repeats = dropped.get();
+        List<StatementFailures.Failure> repeats = dropped.open();
         Throwable overcomes = openConflict.get();
-        List<StatementConflicts.Conflict> noted = statementConflicts.open();
+        List<StatementFailures.Failure> noted = statementConflicts.open();
         return () -> {
             if (!noted.isEmpty()) {
                 statementConflicts.overcome(statement.get(), noted);
             }
-            if (writes) {
-                dropped.compareAndSet(repeats, null);
+            if (!repeats.isEmpty()) {
+                dropped.overcome(statement.get(), repeats);
             }
             if (writes || !noted.isEmpty() && statementConflicts.open().isEmpty()) {
                 openConflict.compareAndSet(overcomes, null);
@@ -349,7 +354,7 @@ public final class Scope {
     }
 
     boolean hasDropped() {
-        return dropped.get() != null;
+        return !dropped.open().isEmpty();
     }
 
     /** Adds work, described as in "a try is still in flight". Returns null if the block has ended. */
@@ -419,7 +424,8 @@ public final class Scope {
             }
             Problem problem = lost != null ? lost : unfinished(streams, own);
             problem = problem != null ? problem : statementConflict();
-            problem = problem != null ? problem : dropped.get();
+            problem = problem != null ? problem
+                    : dropped.open().stream().findFirst().map(each -> new Problem(DROPPED, each.error())).orElse(null);
             return problem != null || receipts.isAsked() ? problem : declined(); // an execution sends TX-Thrown instead
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();

@@ -132,7 +132,7 @@ abstract class Session {
             if (failsAttempt(context, e)) {
                 scope.noteStatementConflict(identity.get(), e);
             } else if (scope.xid() != null && !scope.isBlock() && REFUSAL_STATES.contains(String.valueOf(e.getSQLState()))) {
-                scope.drop(e);
+                scope.drop(identity.get(), e);
             } else if (allowed != context && REFUSAL_STATES.contains(String.valueOf(e.getSQLState()))) {
                 checkWrite(context, "a statement that may write", e);
             }

@@ -10,6 +10,8 @@ import threading
 import unittest
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from datetime import UTC, datetime, timedelta, timezone
+from decimal import Decimal
 from functools import partial
 from itertools import product
 from typing import Any
@@ -17,11 +19,20 @@ from typing import Any
 import psycopg
 import sqlalchemy
 from package_test import Case, Failure
-from sqlalchemy import JSON, ForeignKey, select, text
+from sqlalchemy import JSON, ForeignKey, Numeric, select, text
 from sqlalchemy.engine.result import IteratorResult, SimpleResultMetaData
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.ext.mutable import MutableDict
-from sqlalchemy.orm import DeclarativeBase, Mapped, Session, joinedload, mapped_column, relationship, selectinload
+from sqlalchemy.orm import (
+    DeclarativeBase,
+    Mapped,
+    Session,
+    contains_eager,
+    joinedload,
+    mapped_column,
+    relationship,
+    selectinload,
+)
 from steps import ENV
 from support import SQL, outcome
 from world import LIMIT_S, Shell
@@ -181,6 +192,38 @@ class EarlierObjects(WithBuyer):
             self.assertEqual((name, await request.retry(work)), (name, ((50, 1, 0), 0, [7, 8])))
             await request.run(Session.close)
             self.assertEqual((user.balance, len(user.cards)), (100, 2))
+
+    @with_each_session
+    async def test_a_filtered_collection_keeps_its_filter_or_is_refused(self, new_request: Any) -> None:
+        has_points = Card.points > 0
+        queries = (
+            select(Buyer).options(selectinload(Buyer.cards.and_(has_points))),
+            select(Buyer).options(joinedload(Buyer.cards.and_(has_points))),
+            select(Buyer).join(Buyer.cards).where(has_points).options(contains_eager(Buyer.cards)),
+        )
+
+        async def work(request: Request, query: Any, conflicts: list[Exception]) -> list[int]:
+            if conflicts:
+                await request.run(lambda s: setattr(s.get_one(Buyer, 1), "balance", 1))
+                raise conflicts.pop()
+            buyer = await request.run(lambda s: s.get(Buyer, 1) if query is None else s.scalars(query).unique().one())
+            return await request.run(lambda _: sorted(card.id for card in buyer.cards))
+
+        for query, repeats, has_conflict in product(queries, (True, False), (False, True)):
+            request = new_request()
+            admin("INSERT INTO card VALUES (2, 1, 5)")
+            user = await request.run(lambda s, query=query: s.scalars(query).unique().one())
+            admin("INSERT INTO card VALUES (3, 1, 5)")
+            conflicts: list[Exception] = [treaty.Conflict("a rival")] * has_conflict
+            block = request.retry(partial(work, request, query if repeats else None, conflicts))
+            if repeats:
+                self.assertEqual(await block, [2, 3])
+            else:
+                with self.assertRaisesRegex(treaty.Error, "Buyer.cards is refused.*repeat the query"):
+                    await block
+                await request.run(lambda s, user=user: s.expire(user, ["cards"]))
+                self.assertIn(3, await request.retry(partial(work, request, None, [])))
+            await request.run(Session.close)
 
     @with_each_session
     async def test_a_refresh_keeps_an_unflushed_change(self, new_request: Any) -> None:
@@ -413,7 +456,46 @@ class Item(Base):
     n: Mapped[int]
 
 
+class Sale(Base):
+    __tablename__ = "sale"
+    id: Mapped[int] = mapped_column(primary_key=True)
+    status: Mapped[str] = mapped_column(default="new")
+    created: Mapped[datetime | None]
+    price: Mapped[Any] = mapped_column(Numeric(10, 2), nullable=True)
+
+
 class ThroughEachWay(Case):
+    def test_a_value_that_its_column_has_rounded_is_no_conflict_but_a_rivals_change_is(self) -> None:
+        noon, table = (
+            datetime(2030, 1, 1, 12, 0, 0),
+            "sale (id int PRIMARY KEY, status varchar(9), price numeric(10, 2)",
+        )
+        times = (
+            noon.replace(microsecond=123456),
+            noon.replace(microsecond=999999, tzinfo=UTC),
+            noon.replace(tzinfo=timezone(timedelta(hours=2))),
+        )
+        cases = [
+            *(({"created": each}, "created = created + INTERVAL '2' SECOND") for each in times),
+            *(({"price": each}, "price = price + 0.01") for each in (19.99, 19.994, Decimal("19.996"))),
+        ]
+        admin(f"SET ROLE shop; DROP TABLE IF EXISTS sale; CREATE TABLE {table}, created timestamp(0)); RESET ROLE")
+        SQL["mysql"](f"DROP TABLE IF EXISTS sale; CREATE TABLE {table}, created datetime)")
+        for key, (way, (values, change), has_rival) in enumerate(product(("direct", "mysql"), cases, (False, True)), 1):
+            shell = SQL.get(way) or admin
+            with self.subTest((way, values, has_rival)), Session(rivals[way], expire_on_commit=False) as session:
+                with treaty.outside():
+                    session.add(sale := Sale(id=key, **values))
+                    session.commit()
+                if has_rival:
+                    shell(f"UPDATE sale SET {change} WHERE id = {key}")
+                with suppress(treaty.Conflict), treaty.transaction("test"):
+                    sale.status = "paid"
+                    session.commit()
+                self.assertEqual(
+                    shell(f"SELECT status FROM sale WHERE id = {key}"), [("new" if has_rival else "paid",)]
+                )
+
     def add_item(self, way: str) -> str:
         with treaty.outside(), Session(rivals[way]) as session:
             session.add(Item(id=self.prefix + way[0], n=100))

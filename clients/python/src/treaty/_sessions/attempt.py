@@ -30,7 +30,7 @@ from .._context import Binding, current_binding, log
 from .._coordinator import in_test_mode
 from .._errors import Conflict, is_refusal
 from .._hook import attempts
-from . import calls
+from . import calls, filters
 from .objects import EarlierObjects, State
 from .owner import Owner, watch_requests
 from .stale import StaleCheck
@@ -204,12 +204,13 @@ class _Attempt(attempts.Attempt):
                 continue
             use = self.use(session)
             use.has_connected = True  # so another failure restores the objects
+            use.objects.forget_filters()  # the loads below are not the application's
             if not _is_async(session):
                 session.expire_all()
-                continue
-            for state in earlier.objects.changed():
+            for state in earlier.objects.changed() if _is_async(session) else ():
                 await _drive(session, partial(session.get, state.mapper, state.identity))
                 use.objects.add_stale(state)  # a locking read must still refresh it
+            use.objects.take_filters(earlier.objects)
 
     async def roll_back(self) -> None:
         caller = Owner.current()
@@ -271,7 +272,7 @@ def _on_lookup(instance: object, caller: FrameType) -> None:
     if can_load and _session.is_hooked(session, state):
         use.objects.expire(state)
         if caller.f_globals.get("__name__") == Session.__module__:  # merge() does not load what it finds
-            use.objects.complete(state, is_stream=False)
+            use.objects.complete(state)
 
 
 @cache
@@ -416,16 +417,17 @@ def _merging(session: Session, sources: list[State], load: bool) -> Iterator[Non
 
 
 def _on_load(state: State, context: QueryContext | None, keys: Iterable[str] | None = None) -> None:
-    if isinstance(context, QueryContext) and (attempt := _current_attempt()):
+    if not isinstance(context, QueryContext):
+        return
+    filters.note_load(state, context, keys)
+    if attempt := _current_attempt():
         attempt.stale.note_read(state, keys)
 
 
 def _on_refresh(state: State, context: QueryContext | None, keys: Iterable[str] | None) -> None:
     _on_load(state, context, keys)
     if _running and isinstance(context, QueryContext) and (use := _current_use(context.session)):
-        options = context.execution_options or {}
-        is_stream = context.yield_per or options.get("stream_results")
-        use.objects.complete(state, bool(is_stream))
+        use.objects.complete(state, context)
 
 
 @cache
@@ -438,6 +440,7 @@ def install() -> None:
     event.listen(Session, "before_attach", _before_attach, raw=True)
     event.listen(Mapper, "refresh", _on_refresh, raw=True, restore_load_context=True)
     event.listen(Mapper, "load", _on_load, raw=True)
+    event.listen(Mapper, "expire", filters.note_expiry, raw=True)
     event.listen(Mapper, "before_update", partial(_before_write, deletes=False), raw=True)
     event.listen(Mapper, "before_delete", partial(_before_write, deletes=True), raw=True)
     for name in "set", "append", "remove", "bulk_replace", "modified":

@@ -5,15 +5,21 @@ otherwise take a connection. So an object keeps its values until SQLAlchemy look
 """
 
 from collections.abc import Iterable
-from typing import Any, TypeAlias
+from typing import Any
 
 from sqlalchemy import inspect
-from sqlalchemy.orm import InstanceState, Session
+from sqlalchemy.orm import QueryContext, Session
 from sqlalchemy.orm.attributes import set_committed_value
 from sqlalchemy.orm.collections import collection_adapter
 
-State: TypeAlias = InstanceState[Any]
+from . import filters
+from .filters import State
+
+__all__ = ["EarlierObjects", "State", "Values"]
+
 Values = dict[str, Any]
+
+_EAGER = ("joined", "selectin", "subquery", "immediate", False)  # a relationship's `lazy`
 
 
 def _stored_values(state: State) -> Values:
@@ -45,10 +51,25 @@ class EarlierObjects:
         self._stale: set[State] = set(self._values)
         self._loading: dict[State, Values] = {}  # expired, and not loaded again yet
         self._changed: set[State] = set()
+        self._filtered = {state: keys for state in states if (keys := filters.of(state).intersection(state.dict))}
 
     def add_stale(self, state: State) -> None:
         self._stale.add(state)
         self._values.setdefault(state, _stored_values(state))
+        if keys := filters.of(state).intersection(state.dict):
+            self._filtered.setdefault(state, keys)
+
+    def take_filters(self, failed: "EarlierObjects") -> None:
+        """For a repeat, whose collections the failed attempt's rollback has expired."""
+        self._filtered = dict(failed._filtered)
+        for state, keys in self._filtered.items():
+            if state.session is self._session and state.obj() is not None:
+                self._session.expire(state.obj(), list(keys))
+                self._loading.setdefault(state, {})
+                filters.forbid_lazy_load(state, keys)
+
+    def forget_filters(self) -> None:
+        self._filtered = {}
 
     def note_change(self, state: State) -> None:
         if state in self._values:
@@ -64,10 +85,22 @@ class EarlierObjects:
             self._loading[state] = values
             self._session.expire(state.obj(), list(values))
             state.expired = True  # get() tests it
+            if state in self._filtered:
+                filters.forbid_lazy_load(state, self._filtered[state])
 
-    def complete(self, state: State, is_stream: bool) -> None:
-        """After a row has refreshed the object, loads the relationships and deferred columns that it had."""
-        missing = self._loading.pop(state, {}).keys() & state.unloaded
+    def complete(self, state: State, context: QueryContext | None = None) -> None:
+        """After a row has refreshed the object, loads the relationships and deferred columns that it had.
+
+        It leaves a filtered collection to the query, which alone can have that filter.
+        """
+        if state not in self._loading:
+            return
+        filtered = self._filtered.get(state, frozenset())
+        for key in filtered - filters.filtered_by(context, state) if context else ():
+            if state.mapper.relationships[key].lazy in _EAGER:
+                raise filters.refusal(state, key)
+        missing = (self._loading.pop(state).keys() & state.unloaded) - filtered
+        is_stream = context and (context.yield_per or (context.execution_options or {}).get("stream_results"))
         if missing and not is_stream:  # on MySQL, another statement would cut the stream
             self._session.refresh(state.obj(), list(missing))
 
@@ -75,6 +108,15 @@ class EarlierObjects:
         """A lookup's caller may load nothing, or fail."""
         while self._loading:
             _restore(*self._loading.popitem())
+        for state in self._filtered:
+            filters.allow_lazy_load(state)
+            if state.session is self._session and not state.expired:
+                self._restore_filtered(state)
+
+    def _restore_filtered(self, state: State) -> None:
+        keys = self._filtered[state]
+        _restore(state, {key: value for key, value in self._values.get(state, {}).items() if key in keys})
+        filters.add(state, keys.intersection(state.dict))
 
     def restore(self, can_load_lazily: bool) -> None:
         """Gives the objects their values from before the block, after its rollback has expired them."""
@@ -85,6 +127,7 @@ class EarlierObjects:
                 _restore(state, values)
             elif not can_load_lazily:  # a JSON value may have been changed in place
                 _restore(state, {key: value for key, value in values.items() if not _is_mutable(state, key, value)})
+            filters.add(state, self._filtered.get(state, frozenset()).intersection(state.dict))
 
     def changed(self) -> Iterable[State]:
         return [state for state in self._changed if state.session is self._session and state.obj() is not None]

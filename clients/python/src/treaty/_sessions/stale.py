@@ -7,9 +7,12 @@ are therefore compared with the row before the change is stored: an optimistic c
 from collections.abc import Iterable
 from contextlib import suppress
 from copy import deepcopy
+from datetime import datetime, timedelta
+from decimal import Decimal
+from typing import Any
 from weakref import WeakKeyDictionary, WeakSet
 
-from sqlalchemy import Column, Connection, inspect, select
+from sqlalchemy import Column, ColumnElement, Connection, inspect, or_, select
 from sqlalchemy.orm import Session
 
 from .._context import current_binding
@@ -30,16 +33,46 @@ def _differences(connection: Connection, state: State, values: Values, locks: bo
     query = query.where(
         *(column == value for column, value in zip(mapper.primary_key, state.identity or (), strict=True))
     )
-    # FOR NO KEY UPDATE is the lock that the UPDATE would take.
-    row = connection.execute(query.with_for_update(key_share=True) if locks else query).first()
+    if locks:
+        query = query.with_for_update(key_share=True)  # FOR NO KEY UPDATE is the lock that the UPDATE would take
+    row = connection.execute(query).first()
     if row is None:
         return "no longer exists"
-    keys = [
-        key
+    found = {
+        key: now
         for key, now in zip(columns, row, strict=True)
         if columns[key].type.compare_values(values[key], now) is not True
-    ]
-    return f"now differs in {', '.join(keys)}" if keys else None
+        and not _is_stored_number(columns[key].type, values[key], now)
+    }
+    times = {key: now for key, now in found.items() if isinstance(now, datetime) and isinstance(values[key], datetime)}
+    if times and times.keys() == found.keys():
+        conditions = (_is_stored_time(columns[key], values[key], now) for key, now in times.items())
+        if connection.execute(query.where(*conditions)).first():
+            return None
+    return f"now differs in {', '.join(found)}" if found else None
+
+
+def _is_stored_number(kind: object, value: object, now: object) -> bool:
+    """An object that the session has saved keeps the application's value, which its column may have rounded."""
+    if isinstance(value, Decimal) and isinstance(now, float):
+        return float(value) == now
+    if not isinstance(value, float | Decimal) or not isinstance(now, float | Decimal):
+        return False
+    given, stored = Decimal(str(value)), Decimal(str(now))
+    if not given.is_finite() or not stored.is_finite():
+        return False
+    scale = getattr(kind, "scale", None)
+    return given == stored or scale is not None and 2 * abs(given - stored) <= Decimal(1).scaleb(-scale)
+
+
+def _is_stored_time(column: ColumnElement[Any], value: datetime, now: datetime) -> ColumnElement[bool]:
+    """As _is_stored_number(). Only the database knows what it makes of a time zone."""
+    unit_us = next(unit for unit in (1_000_000, 1000, 1) if now.microsecond % unit == 0)
+    below = value - timedelta(microseconds=value.microsecond % unit_us)
+    return or_(
+        column == value,
+        *(column == each for each in (below, below + timedelta(microseconds=unit_us)) if below != value),
+    )
 
 
 class StaleCheck:

@@ -314,21 +314,24 @@ class UnfinishedWork(Case):
 
 
 class LostContext(Case):
-    def test_a_forked_worker_warns_unless_it_is_bound(self) -> None:
+    def test_a_forked_worker_cannot_write_unless_it_is_bound(self) -> None:
         program = """if True:
             import multiprocessing, sys, treaty.psycopg
-            def read():
-                with treaty.psycopg.Connection.connect(sys.argv[1]) as db:
-                    db.execute("SELECT 1")
+            def write():
+                try:
+                    with treaty.psycopg.Connection.connect(sys.argv[1]) as db:
+                        db.execute("DELETE FROM items WHERE id = 'no such item'")
+                except Exception as error:
+                    return "refused" if "outside" in str(error) else repr(error)
+                return "ran"
             def bound(xid):
                 with treaty.bind(xid) if xid else treaty.outside():
-                    read()
+                    return write()
             for block in treaty.outside(), treaty.transaction("test"):
                 with block:
-                    for task in (read, ()), (bound, (treaty.current_xid(),)):
+                    for task in (write, ()), (bound, (treaty.current_xid(),)):
                         with multiprocessing.get_context("fork").Pool(1) as pool:
-                            pool.apply(*task)
-                        print("done", file=sys.stderr)
+                            print(pool.apply(*task), flush=True)
         """
         done = subprocess.run(
             [sys.executable, "-c", program, ENV["POSTGRESQL_PROXY_URL"]],
@@ -337,9 +340,7 @@ class LostContext(Case):
             check=True,
             timeout=LIMIT_S,
         )
-        self.assertEqual(
-            ["was forked" in part for part in done.stderr.split("done\n")[:-1]], [True, False, True, False]
-        )
+        self.assertEqual(done.stdout.split(), ["refused", "ran", "refused", "ran"])
 
     def test_a_worker_is_refused_unless_it_is_bound(self):
         async def in_executor(function):

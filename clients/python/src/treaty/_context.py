@@ -163,7 +163,6 @@ class Binding:
 
     xid: str | None
     kind: ScopeKind = ScopeKind.EXPLICIT
-    forked: bool = False  # inherited through fork(), so a statement under it gets a warning
     outcome: Outcome | None = None
     pid: int | None = None  # of the process whose block began the transaction
     coordinator: Coordinator | None = None  # of the enclosing block's client
@@ -339,7 +338,7 @@ class Binding:
         self.outcome.add(committed, callback)
 
 
-_binding: ContextVar[Binding] = ContextVar("treaty_binding")
+_binding: ContextVar[Binding | None] = ContextVar("treaty_binding")
 # The blocks of this process, so that work under bind(xid) counts as theirs.
 blocks: WeakValueDictionary[str, Binding] = WeakValueDictionary()
 
@@ -382,13 +381,15 @@ def noting_errors() -> Iterator[None]:
         raise
 
 
-def _mark_forked() -> None:
+def _unbind_forked() -> None:
+    """A pool's worker runs the tasks of any block, so it must not keep the context of the code that started it."""
     if binding := _binding.get(None):
-        _innermost(binding).forked = True
+        # Under TREATY_OUTSIDE=yes, the default would let a block's own worker escape.
+        _binding.set(Binding(None, ScopeKind.UNBOUND) if _innermost(binding).xid else None)
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_mark_forked)
+    os.register_at_fork(after_in_child=_unbind_forked)
 
 
 def current_xid() -> str | None:
@@ -528,8 +529,6 @@ def bind(xid: str | Callable[..., Any] | None) -> Any:
         )
     if isinstance(xid, str):
         known = checked(xid)
-        if block := blocks.get(known):
-            block.forked = False
         return Block(lambda: _bind_xid(known))
     binding = current_binding()
 

@@ -33,7 +33,7 @@ from .probes import is_clear
 from .rows import discard_rows, is_server_side, replay_copy, spool_copy
 from .sql import NO_CONTROL, Kind, Lock, Scans, Text, classify
 from .._hook.conflicts import noting_statement
-from .._hook.statements import LOST_WRITES, STILL_OPEN, ends_transaction, statement_binding
+from .._hook.statements import LOST_WRITES, STILL_OPEN, ends_transaction
 from .._hook.unbound import refuse_stray_sql
 
 log = logging.getLogger("treaty")
@@ -286,7 +286,7 @@ class Session:
         driver's cursor if the wait for locked rows fails. `pipeline` can replace a `send` that
         has a single statement and returns None. Without `query`, a read waits for its whole tables.
         """
-        binding = statement_binding()
+        binding = current_binding()
         if not (text := await self._inspect(binding, sql)):
             return await send()
         if declares:
@@ -361,7 +361,7 @@ class Session:
     @asynccontextmanager
     async def statement(self, sql: str, query: Query | None = None) -> AsyncIterator[Stream]:
         """As execute(), for a statement that streams its rows while the context is open."""
-        binding, stream, succeeded = statement_binding(), Stream(), False
+        binding, stream, succeeded = current_binding(), Stream(), False
         if not (text := await self._inspect(binding, sql)):
             yield stream
             return

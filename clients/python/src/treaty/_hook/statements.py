@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from importlib import import_module
 from typing import Any
 
-from .._context import Binding, current_binding, log
+from .._context import Binding, current_binding
 from .private import require_call
 
 _ENDS_TRANSACTION = re.compile(r"\s*(COMMIT|ROLLBACK|RELEASE)\b", re.IGNORECASE)
@@ -31,20 +31,8 @@ LOST_WRITES = (
 )
 
 
-def statement_binding() -> Binding:
-    binding = current_binding()
-    if binding.forked:
-        binding.forked = False
-        log.warning(
-            "this process was forked %s, and its tasks run there whichever block submits"
-            " them; run each task in treaty.bind(xid) or treaty.outside()",
-            f"in {binding.xid}" if binding.xid else "outside any global transaction",
-        )
-    return binding
-
-
 def set_xid_sql() -> str:
-    binding = statement_binding()
+    binding = current_binding()
     if enclosing := binding.outside_of:
         return f"SET treaty_xid_once = '' /* outside {enclosing} */"
     return f"SET treaty_xid_once = '{binding.xid or ''}'" + (

@@ -50,6 +50,7 @@ final class RequestWrites implements PreUpdateEventListener, PreDeleteEventListe
         if (FACTORIES.add(factory)) {
             var listener = new RequestWrites();
             EventListenerRegistry registry = factory.getEventEngine().getListenerRegistry();
+            CachedEntities.listenTo(registry);
             registry.getEventListenerGroup(EventType.PRE_UPDATE).appendListener(listener);
             registry.getEventListenerGroup(EventType.PRE_DELETE).appendListener(listener);
             registry.getEventListenerGroup(EventType.MERGE).prependListener(listener);

@@ -140,7 +140,8 @@ func RequireXID(next http.Handler) http.Handler {
 type Transport struct {
 	// Origins lists the services that receive the xid, such as
 	// "http://stock:8080". It is required. Requests to other origins, also
-	// after a redirect, are sent without the xid.
+	// after a redirect, are sent without the xid. In a global transaction, one
+	// that may write is refused and fails the transaction, except in [Outside].
 	Origins []string
 	// Base sends the requests. The default is [http.DefaultTransport].
 	Base http.RoundTripper
@@ -199,6 +200,9 @@ func (t *Transport) prepare(r *http.Request) (*http.Request, *scope.Call, error)
 		return nil, nil, err
 	}
 	listed, err := t.lists(r.URL)
+	if err == nil && !listed && mayWrite(r.Method) && r.Context().Value(tryKey{}) == nil {
+		err = scope.Of(r.Context()).RefuseUnlistedCall(r.Method + " " + scope.TargetOf(r.URL))
+	}
 	if err != nil || !listed && !followsCall(r) {
 		return nil, nil, err
 	}

@@ -355,6 +355,14 @@ def overload_and_a_gateways_page_are_retried(s):
 
 
 @case
+def a_fixed_limit_is_rejected_at_once(s):
+    relay = Relay(s.tc)
+    s.run(block(timeout_ms=30 * 86_400_000), error="rejected", coordinator_url=[relay.url])
+    same((s.error["code"], relay.seen), ("limit_reached", ["transactions"]))
+    assert "timeout_max" in s.error["text"], s.error
+
+
+@case
 def a_commit_without_a_response_is_unknown_and_can_be_repeated(s):
     relay = Relay(s.tc, commit=[lose_request] * 1000)
     (xid,) = s.run(block(), error="unknown", coordinator_url=[relay.url], retry_ms=300)
@@ -475,8 +483,29 @@ def calls_to_each_origin(s, caller):
         {"do": "call", "caller": caller, "url": url, "body": {}}
         for url in (peer.url + "/", stranger.url + "/", redirect)
     ]
-    call[2]["method"] = "GET"  # a redirected POST would fail, because the stranger gives no receipt
+    call[1]["method"] = call[2]["method"] = "GET"  # a write to the stranger is refused
     return call
+
+
+@adapter_case
+def a_write_to_an_unlisted_origin_needs_outside(s, caller):
+    arrived, xid = [], s.tc.begin()
+    url = s.world.stranger.on(
+        lambda request: arrived.append(request) or (200, {"Content-Type": "application/json"}, b"{}")
+    )
+    post = {"do": "call", "caller": caller, "url": url, "body": {}}
+    for steps, headers in ([block(post)], {}), ([block(catch(post))], {}), ([post], {"TX-XID": xid}):
+        status, answer = fetch(s.url + "/run", {"steps": steps, "client": {}}, headers)
+        if headers:
+            same(status, 500)
+        else:
+            assert "origins" in answer["error"]["text"].lower() and "utside" in answer["error"]["text"], answer
+            same(s.tc.outcome(answer["results"][0]), "Rollbacked")
+    s.tc.decide(xid, "rollback")
+    same(arrived, [])
+    s.run(block(outside(post)))
+    same(fetch(s.url + "/public/run", {"steps": [post], "client": {}})[1]["error"], None)
+    same(len(arrived), 2)
 
 
 @adapter_case

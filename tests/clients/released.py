@@ -74,6 +74,12 @@ FIRST_SERVICE = {"python": "asgi", "go": "service", "typescript": "service", "ja
 # The changelog's upgrade steps, applied to the release's test services before they meet today's package.
 # They must change no assertion about 0.9.0's behaviour: a failing one is a broken promise.
 REPLACEMENTS = [
+    # A block only reads from an unlisted origin.
+    (
+        "cases.py",
+        '    if has_level("0.7"):  # a redirected',
+        '    call[1]["method"] = "GET"\n    if has_level("0.7"):  # a redirected',
+    ),
     (
         "error_cases.py",
         's.run(block(crash, send), error="rejected", servers=[tc.url], token=token, compat="0.8")',

@@ -610,19 +610,22 @@ async function callTry(
 	let text: string;
 	try {
 		options.signal?.throwIfAborted();
-		response = await fetch(`${url}${url.includes('?') ? '&' : '?'}${query.toString()}`, {
-			method: 'POST',
-			headers: {
-				...options.headers,
-				...(hasBody && { 'Content-Type': 'application/json' }),
-				'Idempotency-Key': `${xid}/${branch}/try`,
-				TX_XID: xid,
-				'TX-XID': xid,
-			},
-			body: hasBody ? stringifyJson(data) : null,
-			redirect: 'manual',
-			signal: controller.signal,
-		});
+		// The application may have made xidFetch() the global fetch.
+		response = await outside(() =>
+			fetch(`${url}${url.includes('?') ? '&' : '?'}${query.toString()}`, {
+				method: 'POST',
+				headers: {
+					...options.headers,
+					...(hasBody && { 'Content-Type': 'application/json' }),
+					'Idempotency-Key': `${xid}/${branch}/try`,
+					TX_XID: xid,
+					'TX-XID': xid,
+				},
+				body: hasBody ? stringifyJson(data) : null,
+				redirect: 'manual',
+				signal: controller.signal,
+			}),
+		);
 		text = await response.text();
 	} catch (cause) {
 		throw unknown('no response', { cause });

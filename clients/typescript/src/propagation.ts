@@ -15,6 +15,7 @@ import {
 	type StoredResponse,
 } from './hold.js';
 import { callsAsParticipant, ServiceCall } from './receipts/call.js';
+import { checkUnlistedCall } from './receipts/escape.js';
 import { type AskedRequest, Unjoined } from './receipts/execution.js';
 import { watchRequest } from './receipts/frameworks.js';
 import { CALL_HEADER, listNoReceipts, READ_ONLY_HEADER } from './receipts/wire.js';
@@ -231,6 +232,7 @@ export function xidFetch(origins: readonly string[], baseFetch?: typeof fetch): 
 		// fetch would carry the headers to any origin, so redirects are followed here, by the rules of its standard.
 		for (let hops = 0; hops <= 20; hops++) {
 			const call = allowed.has(url.origin) ? new ServiceCall(method, url.origin + url.pathname) : undefined;
+			if (!call) checkUnlistedCall(method, url);
 			const set = (name: string, value: string | undefined) =>
 				value ? headers.set(name, value) : headers.delete(name);
 			for (const name of XID_HEADERS) set(name, call?.xid);

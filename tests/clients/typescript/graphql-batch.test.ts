@@ -47,7 +47,6 @@ await test('single operations, other arrays and batches that carry no xid pass',
 		])
 			await assertServed(call(`${origin}/joins`, post(body)));
 		await assertServed(call(origin, { method: 'POST', body: '[{"query"' }));
-		await assertServed(xidFetch([])(origin, post([pay])));
 	});
 	assert.deepEqual(warnings, []);
 });

@@ -131,9 +131,13 @@ await test('redirects change the method, body and credentials as they do with pl
 	for (const path of ['/echo', '/301/near', '/302/far', '/303/near', '/307/near', '/308/far'])
 		for (const method of ['POST', 'PUT'])
 			assert.deepEqual(
-				await withXid(A, () => observe(xidFetch([url]), path, method)),
+				await withXid(A, () => observe(xidFetch([url, other]), path, method)),
 				await observe(fetch, path, method),
 			);
+	await assert.rejects(
+		withXid(A, () => observe(xidFetch([url]), '/308/far', 'POST')),
+		{ code: 'would_escape' },
+	);
 });
 
 await test('integers beyond 2^53 stay exact in both directions', async (t) => {

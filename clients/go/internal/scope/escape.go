@@ -48,6 +48,18 @@ func (s *Scope) RefuseIndependentCall(call string) error {
 	return refuse(call, "it would take effect even if "+around+" rolls back, and again with each retry; "+remedy)
 }
 
+// RefuseUnlistedCall applies the rule for a call that may write, and would carry no xid.
+// It also fails the scope, because a fallback would hide the refusal.
+func (s *Scope) RefuseUnlistedCall(name string) error {
+	if s.XID == "" {
+		return nil
+	}
+	err := refuse("the call "+name, "it would carry no xid, and take effect without a receipt, even if "+s.XID+
+		" rolls back; add its origin to Transport.Origins, or use treaty.Outside(ctx) if that is intended")
+	s.Lose(err)
+	return err
+}
+
 func (s *Scope) refuseUnboundCall(name string) error {
 	if s.XID != "" || s.Kind != Unbound && !s.insideBlock() {
 		return nil

@@ -66,6 +66,19 @@ def check_independent_call(subject: str) -> None:
     raise _refusal(subject, why, binding.xid)
 
 
+def check_unlisted_call(binding: Binding, subject: str) -> None:
+    """For a call that may write. It also fails the scope, because a fallback would hide the refusal."""
+    if binding.xid:
+        error = _refusal(
+            subject,
+            f"it would carry no xid, and take effect even if {binding.xid} rolls back; add its origin to the"
+            " client's origins, or make the call in treaty.outside() if that is intended",
+            binding.xid,
+        )
+        binding.lose(str(error))
+        raise error
+
+
 def check_unbound_call(binding: Binding, subject: str) -> None:
     if binding.unbound and not in_test_mode():
         raise _refusal(

@@ -2,7 +2,7 @@
 import { currentPlace, currentScope, currentXid, isUnbound, type Place } from '../context.js';
 import { RejectedError } from '../errors.js';
 import type { Unjoined } from './execution.js';
-import { READ_ONLY_ADVICE } from './wire.js';
+import { mayWrite, READ_ONLY_ADVICE } from './wire.js';
 
 function refuse(work: string, why: string): Error {
 	return new RejectedError(`${work} is refused, because ${why}`, { xid: currentXid(), code: 'would_escape' });
@@ -52,6 +52,20 @@ export function checkIndependentCall(method: string): void {
 	if (currentScope()?.kind === 'block') remedy = 'use send(), afterCommit() or outside()';
 	if (place) remedy = "call it in outside(), with an idempotency key or a business key from the call's gid and branch";
 	throw refuse(method, `it takes effect even if ${around} rolls back or is repeated; ${remedy}`);
+}
+
+/** Throws for a transaction's call that may write, and would carry no xid. It also fails the scope, because a fallback would hide the error. */
+export function checkUnlistedCall(method: string, url: URL): void {
+	const xid = currentXid();
+	if (xid === undefined || !mayWrite(method)) return;
+	const error = refuse(
+		`the call ${method} ${url.origin}${url.pathname}`,
+		`it would carry no xid, and take effect even if ${xid} rolls back; ` +
+			'add its origin to the origins of xidFetch(), or use outside() if that is intended',
+	);
+	const scope = currentScope();
+	if (scope) scope.lost ??= error;
+	throw error;
 }
 
 /** Returns the refusal of a call that may write, if its caller has no context. */

@@ -6,6 +6,7 @@ from typing import Any
 from urllib.parse import urljoin, urlsplit
 
 from .._context import Binding, current_binding
+from .._escape import check_unlisted_call
 from .._io import AsyncIO
 from .outgoing import OWN_HEADERS, Outgoing
 from .wire import SAFE_METHODS, origin_of, without_secrets
@@ -51,12 +52,15 @@ class Origins:
     async def start_hop(
         self, io: AsyncIO, method: str | None, url: str, headers: MutableMapping[str, Any]
     ) -> Outgoing | None:
-        """Sets the headers of one request. None if it goes to another origin."""
+        """Sets the headers of one request. None if it goes to another origin, where a transaction may only read."""
         for name in OWN_HEADERS:  # a redirect copies those of the previous request
             headers.pop(name, None)
+        name, may_write = f"{method} {without_secrets(url)}", method not in SAFE_METHODS
         if origin_of(url) not in self._origins:
+            if may_write:
+                check_unlisted_call(current_binding(), name)
             return None
-        outgoing = Outgoing(f"{method} {without_secrets(url)}", url, method not in SAFE_METHODS)
+        outgoing = Outgoing(name, url, may_write)
         headers.update(await outgoing.start(io))
         return outgoing
 

@@ -41,6 +41,7 @@ import java.util.logging.Level;
 import java.util.logging.Logger;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
+import org.hibernate.SessionFactory;
 import org.postgresql.PGConnection;
 import org.springframework.context.ApplicationContext;
 import org.springframework.core.io.buffer.DataBuffer;
@@ -56,12 +57,14 @@ import org.springframework.web.client.RestTemplate;
 import org.springframework.web.reactive.function.client.WebClient;
 import reactor.core.publisher.Mono;
 import service.Pools;
+import spec.CachedItems;
 import treaty.Action;
 import treaty.Barrier;
 import treaty.ConflictException;
 import treaty.Once;
 import treaty.RolledBackException;
 import treaty.Treaty;
+import treaty.spring.internal.jpa.RequestSessions;
 
 /** Each public method is a check of a Spring default. The oracle reads the tables on a connection without Treaty. */
 final class Checks {
@@ -574,7 +577,7 @@ final class Checks {
         work.global(() -> {
             String own = App.URL + "/echo";
             String other = UNLISTED + "/echo";
-            Map.of("307&to=" + own, "POST text " + Treaty.xid() + " key", "307&to=" + other, "POST text null null",
+            Map.of("307&to=" + own, "POST text " + Treaty.xid() + " key",
                     "303&to=" + own, "GET null " + Treaty.xid() + " key", "302&to=" + other, "GET null null null")
                     .forEach((query, echo) -> same(web.post().uri(App.URL + "/redirect?status=" + query)
                             .header("Authorization", "key").bodyValue("text").retrieve().bodyToMono(String.class).block(),
@@ -582,14 +585,25 @@ final class Checks {
         });
     }
 
-    public void anUnlistedOriginIsLoggedOnceAndItsAnswerNamesTheFix() throws Exception {
-        List<String> warnings = warnings(() -> work.global(() -> {
-            for (int i = 0; i < 2; i++) {
-                expect("a 400", () -> http.post().uri(UNLISTED + "/joins").retrieve().toBodilessEntity(),
-                        error -> error.toString().contains("400") && error.toString().contains("treaty.origins"));
-            }
-        }));
-        same(warnings.stream().map(text -> text.endsWith("add " + UNLISTED + " to treaty.origins")).toList(), List.of(true));
+    public void aWriteToAnUnlistedOriginIsRefusedAlsoAfterARedirect() throws Exception {
+        for (String url : List.of(UNLISTED + "/echo", App.URL + "/redirect?status=307&to=" + UNLISTED + "/echo")) {
+            Predicate<Throwable> namesTheFix = error -> error.toString().contains("Add " + UNLISTED + " to treaty.origins");
+            expect("a rollback", () -> work.global(() -> expect("a refusal",
+                    () -> web.post().uri(url).bodyValue("text").retrieve().toBodilessEntity().block(), namesTheFix)),
+                    namesTheFix);
+        }
+    }
+
+    public void aWriteOfAnEntityInTheSecondLevelCacheIsRefused() throws Exception {
+        oracle.update("INSERT INTO items VALUES (?, 100)", prefix + "a");
+        try (SessionFactory factory = CachedItems.factory(db.getDataSource())) {
+            RequestSessions.listenTo(factory);
+            expect("a refusal", () -> work.global(() -> factory.inTransaction(
+                    session -> session.find(CachedItems.Item.class, prefix + "a").n -= 30)),
+                    error -> error.toString().contains("second-level cache"));
+            Treaty.outside(() -> factory.inTransaction(session -> session.find(CachedItems.Item.class, prefix + "a").n += 5));
+        }
+        rows("a=105");
     }
 
     public void aTransactionalListenerWaitsForTheGlobalOutcome() throws Exception {

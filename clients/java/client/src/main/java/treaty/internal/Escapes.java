@@ -79,6 +79,17 @@ public final class Escapes {
         }
     }
 
+    /** Checks a call that would carry no xid. A refusal also fails the scope, because a fallback would hide it. */
+    public static void checkUnlistedCall(Scope scope, String method, String url) {
+        if (scope.xid() != null && !Http.SAFE_METHODS.contains(method)) {
+            RejectedException refusal = refusal(scope, method + " " + Origins.withPath(url), "it would carry no xid, and"
+                    + " take effect without a receipt, even if " + scope.xid() + " rolls back. Add " + Origins.lenient(url)
+                    + " to treaty.origins, or use @Outside or Treaty.outside for a call that a rollback should leave");
+            scope.lose(refusal.getMessage(), refusal);
+            throw refusal;
+        }
+    }
+
     /** Checks a call that may write, to a listed service. */
     static void checkCall(Scope scope, String call) {
         if (scope == Scope.UNBOUND && !scope.coordinator().options().outside()) {

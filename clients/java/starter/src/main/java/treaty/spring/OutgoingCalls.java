@@ -3,13 +3,11 @@ package treaty.spring;
 import java.io.FilterInputStream;
 import java.io.IOException;
 import java.io.InputStream;
-import java.lang.System.Logger.Level;
 import java.net.URI;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.Set;
-import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.BiConsumer;
 import java.util.function.UnaryOperator;
 import java.util.regex.Pattern;
@@ -17,7 +15,7 @@ import org.springframework.boot.context.properties.bind.Bindable;
 import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.core.env.Environment;
 import treaty.TreatyException;
-import treaty.internal.Coordinator;
+import treaty.internal.Escapes;
 import treaty.internal.Http;
 import treaty.internal.Origins;
 import treaty.internal.OutgoingCall;
@@ -29,9 +27,6 @@ final class OutgoingCalls {
     static final int UNREAD_MAX = 16 << 20;
 
     private static final Pattern ENDLESS_TYPE = Pattern.compile("event-stream|ndjson");
-    private static final int WARNINGS_MAX = 100;
-    /** The unlisted origins that have been logged. */
-    private static final Set<String> WARNED = ConcurrentHashMap.newKeySet();
 
     private final List<String> origins;
 
@@ -54,9 +49,7 @@ final class OutgoingCalls {
         if (scope == Scope.PUBLIC || scope == Scope.OUTSIDE) {
             return null;
         } else if (!isListed(url)) {
-            if (scope.xid() != null) {
-                warnOnce(scope, Origins.lenient(url));
-            }
+            Escapes.checkUnlistedCall(scope, method, url);
             return null;
         }
         var hop = new OutgoingCall(scope, method, Origins.withPath(url));
@@ -66,13 +59,6 @@ final class OutgoingCalls {
         // After the block's end there is no work, and the callee can register no write.
         return new Call(scope, Http.SAFE_METHODS.contains(method) ? null
                 : scope.tryStart("a call to a service, or its response, has not ended"), hop);
-    }
-
-    private static void warnOnce(Scope scope, String origin) {
-        if (origin != null && WARNED.size() < WARNINGS_MAX && WARNED.add(origin)) {
-            Coordinator.LOG.log(Level.WARNING, "a call in " + scope.xid() + " carries no xid, so a rollback will not undo"
-                    + " it; if that service should join, add " + origin + " to treaty.origins");
-        }
     }
 
     /** Returns where a response leads, or null. The clients' own redirects would take the xid along. */
@@ -124,12 +110,16 @@ final class OutgoingCalls {
 
         /**
          * Records a redirect before it is followed, and returns the headers with the next token. An unlisted origin
-         * gets none, so a write that it answers fails.
+         * gets none, and no write of a transaction.
          */
         Map<String, String> redirected(int status, UnaryOperator<String> header, String method, Redirect next) {
             check(status <= 303, header);
             hop.ended();
-            hop = new OutgoingCall(scope, next.toGet() ? "GET" : method, Origins.withPath(next.url().toString()));
+            String nextMethod = next.toGet() ? "GET" : method;
+            if (!next.listed()) {
+                Escapes.checkUnlistedCall(scope, nextMethod, next.url().toString());
+            }
+            hop = new OutgoingCall(scope, nextMethod, Origins.withPath(next.url().toString()));
             return next.listed() ? hop.headers() : Map.of();
         }
 

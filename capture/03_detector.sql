@@ -3,6 +3,10 @@
 --
 -- A session's xid is a setting, which no other session can read. So enter() also puts it into
 -- advisory locks, which end with the local transaction, and so survive a pooler.
+--
+-- A LOCK TABLE may have to precede the snapshot, which any function call would take. So before it,
+-- a client that has not joined saves its application_name in treaty.application_name, and sets it
+-- to 'treaty lock ' and the xid's last 51 characters, both by SET LOCAL. The join restores the name.
 
 DO $$
 BEGIN
@@ -86,6 +90,10 @@ BEGIN
     WHERE j.class = treaty_at.join_lock() AND hashtext(x.xid)::oid::bigint = j.key
       AND NOT EXISTS (SELECT FROM mark m
                       WHERE m.pid = j.pid AND m.class = treaty_at.left_lock() AND m.key = j.key)
+    UNION ALL
+    SELECT a.pid, x.xid, 2 FROM pg_stat_get_activity(NULL) a,
+    concat(coordinator, ':', split_part(a.application_name, ':', -1)) x (xid)
+    WHERE a.datid = this_database AND a.application_name = 'treaty lock ' || right(x.xid, 51)
   )
   SELECT j.pid, j.xid COLLATE "default", treaty_at.statement_id(a.state_change),
          (date_part('epoch', noticed - a.state_change) * 1000)::bigint + 200, a.state <> 'active',
@@ -121,6 +129,11 @@ BEGIN
   WHERE l.pid = waiter AND l.locktype = 'advisory' AND l.objsubid = 2
     AND l.database = (SELECT oid FROM pg_database WHERE datname = current_database())
   HAVING bool_or(l.classid = treaty_at.join_lock());
+  IF is_guarded IS NULL THEN
+    SELECT false INTO is_guarded FROM pg_stat_get_activity(waiter) a
+    JOIN pg_database d ON d.oid = a.datid AND d.datname = current_database()
+    WHERE starts_with(a.application_name, 'treaty lock ');
+  END IF;
   -- await_row() looks for victim_lock() every 20 ms, and raises an error that every client knows.
   FOR attempt IN 1..CASE WHEN is_guarded THEN 20 ELSE 1 END LOOP
     PERFORM pg_stat_clear_snapshot();

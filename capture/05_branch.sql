@@ -82,6 +82,10 @@ DECLARE
   number bigint;
   ignored text;
 BEGIN
+  IF pg_catalog.starts_with(pg_catalog.current_setting('application_name'), 'treaty lock ') THEN
+    ignored := pg_catalog.set_config('application_name', -- see 03_detector.sql
+      pg_catalog.current_setting('treaty.application_name', true), true);
+  END IF;
   -- The extension starts its hook even if it leaves the rest to this function.
   IF treaty_at.is_native() THEN
     IF treaty_at.native(treaty_at.version(), 'enter', xid) IS NOT NULL THEN

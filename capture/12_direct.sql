@@ -113,7 +113,9 @@ END $$;
 CREATE OR REPLACE FUNCTION treaty_at.join(xid text, seal boolean DEFAULT false) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-  IF seal AND treaty_at.is_native() THEN
+  -- After a LOCK TABLE, enter() must restore the name.
+  IF seal AND treaty_at.is_native()
+     AND NOT starts_with(current_setting('application_name'), 'treaty lock ') THEN
     IF treaty_at.native(treaty_at.version(), 'join', xid) IS NOT NULL THEN
       RETURN NULL;
     END IF;

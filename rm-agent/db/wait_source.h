@@ -52,10 +52,14 @@ extern const struct wait_source pg_wait_source, my_wait_source;
 /*
  * For the doctor: names the first thing that the login of `db` lacks to see and end the waits of
  * `user`, or with NULL its own. Otherwise "nothing", or "unknown" if a query fails.
+ * An answer that begins with "nothing_but" depends on what only that user's own session can see.
  */
-/* "direct_connection", "process", "performance_schema", "data_lock_waits" or "connection_admin" */
+/* "direct_connection", "process", "performance_schema", "data_lock_waits", "connection_admin" or
+ * "nothing_but_system_user" */
 const char *my_wait_source_lacks(struct db *db, const char *user);
-/* "superuser", "pg_signal_backend" or, behind a pooler, "pg_read_all_stats" */
+/* "system_user" if only a login with SYSTEM_USER may cancel the statements of `db`. */
+const char *my_wait_source_needs(struct db *db);
+/* "superuser", "pg_signal_backend" or, behind a pooler, "pg_read_all_stats" or "nothing_but_tracking" */
 const char *pg_wait_source_lacks(struct db *db, const char *user);
 
 #endif

@@ -28,6 +28,7 @@ export interface Text {
 	lock: number;
 	/** The same for the cursors that it declares, which lock rows as they are read. */
 	cursorLock: number;
+	locksTable: boolean;
 	/** It has a FETCH or MOVE. */
 	fetches: boolean;
 	/** Its keywords say that it writes, also as MySQL's SQL. */
@@ -206,6 +207,7 @@ export function classify(sql: string, backslashEscapes = false): Text {
 			(highest, { head, lock }) => (head.startsWith('DECLARE ') ? Math.max(highest, lock) : highest),
 			Lock.NONE,
 		),
+		locksTable: statements.some(({ head }) => head.startsWith('LOCK ')),
 		fetches: statements.some(({ head }) => /^(?:FETCH|MOVE) /.test(head)),
 		statesWrite: statements.some(
 			({ head, hasInnerWrite, hasTo }) =>

@@ -26,7 +26,8 @@ static bool only_controls(const struct sql_statement *st)
 	       st->kind == SQL_EMPTY;
 }
 
-/* A proxy's session finds its resource by a query, after which SET TRANSACTION fails. */
+/* A proxy's session finds its resource by a query, after which SET TRANSACTION fails, and a
+ * LOCK TABLE follows the snapshot. So it asks before a BEGIN. */
 static bool may_query(struct treaty_at *at, const struct sql_script *script)
 {
 	bool needed = false;
@@ -38,7 +39,9 @@ static bool may_query(struct treaty_at *at, const struct sql_script *script)
 
 		if (st->kind == SQL_TXN && db_state(at->db) == DB_IN_TX)
 			return false;
-		needed |= !only_controls(st) || st->verdict == SQL_REFUSE;
+		needed |=
+			!only_controls(st) || st->verdict == SQL_REFUSE ||
+			(st->kind == SQL_TXN && st->txn.sort == SQL_TXN_BEGIN);
 	}
 	return needed;
 }
@@ -77,11 +80,36 @@ static int check_version(struct treaty_at *at, const struct sql_script *script)
 		at_resource_id(at->resource));
 }
 
+/* A session without an xid at its BEGIN has asked for its resource within the local transaction. */
+static int check_snapshot_follows_lock(struct treaty_at *at,
+				       const struct sql_script *script)
+{
+	const struct db_stmt show = { .sql = BYTES(
+					      "SHOW transaction_isolation") };
+	struct db_result r;
+	int rc;
+
+	if (db_state(at->db) != DB_IN_TX || script->n_statements == 0 ||
+	    script->statements->kind != SQL_LOCK_TABLES)
+		return OK;
+	rc = db_exec(at->db, &show, &at->call_arena, &r);
+	if (rc != OK)
+		return at_fail_db(at, rc, "announcing LOCK TABLE");
+	if (bytes_has_prefix(db_value(&r, 0, 0).data, BYTES("read ")))
+		return OK;
+	rc = at_fail(
+		at, E_CONFLICT,
+		"the proxy's first query on this connection has taken the snapshot before LOCK TABLE; roll back and try again, or set the xid before BEGIN");
+	at->error.class = DB_SERIALIZATION;
+	return rc;
+}
+
 int capture_choose(struct treaty_at *at, const struct sql_script *script,
 		   bool outside)
 {
 	const struct local *l = &at->local;
 	const bool joins = at->link.current(at->link.ctx) != NULL;
+	const bool had_resource = at->resource != NULL;
 	enum capture_mode mode;
 	bool captured;
 	int rc;
@@ -100,7 +128,9 @@ int capture_choose(struct treaty_at *at, const struct sql_script *script,
 		at_note_bypass(at, BYPASS_ALTERS);
 	}
 	at->captured = captured;
-	return captured ? check_version(at, script) : OK;
+	if (captured && joins && !had_resource)
+		rc = check_snapshot_follows_lock(at, script);
+	return captured && rc == OK ? check_version(at, script) : rc;
 }
 
 /* ---- joining ---- */
@@ -383,6 +413,47 @@ static int run_among(struct treaty_at *at, struct at_run *run,
 	return rc;
 }
 
+#define LOCKER_PREFIX  "treaty lock "
+#define LOCKER_XID_MAX 51
+
+static int set_local(struct treaty_at *at, const char *name, const char *prefix,
+		     struct bytes value)
+{
+	struct buf sql;
+
+	buf_init(&sql, &at->call_arena.as_mem);
+	buf_printf(&sql, "SET LOCAL %s = E'%s", name, prefix);
+	for (size_t i = 0; i < value.len; i++) {
+		const char c = (char)value.data[i];
+
+		if (c == '\'' || c == '\\')
+			buf_put_char(&sql, c);
+		buf_put_char(&sql, c);
+	}
+	buf_put_char(&sql, '\'');
+	return buf_error(&sql) == OK ? db_command(at->db, buf_text(&sql))
+				     : E_NOMEM;
+}
+
+/* Shows the xid to the deadlock detector without taking the snapshot; see capture/03_detector.sql. */
+static int name_locker(struct treaty_at *at, struct treaty_tx *tx)
+{
+	const struct db_stmt show = { .sql = BYTES("SHOW application_name") };
+	struct bytes xid = bytes_of(at->link.xid(tx));
+	struct db_result r;
+	int rc = db_exec(at->db, &show, &at->call_arena, &r);
+
+	if (xid.len > LOCKER_XID_MAX)
+		xid = bytes_from(xid, xid.len - LOCKER_XID_MAX);
+	if (rc == OK &&
+	    !bytes_has_prefix(db_value(&r, 0, 0).data, BYTES(LOCKER_PREFIX)))
+		rc = set_local(at, "treaty.application_name", "",
+			       db_value(&r, 0, 0).data);
+	if (rc == OK)
+		rc = set_local(at, "application_name", LOCKER_PREFIX, xid);
+	return rc == OK ? OK : at_fail_db(at, rc, "announcing LOCK TABLE");
+}
+
 static int run_in_transaction(struct treaty_at *at, struct at_run *run,
 			      const struct sql_script *script,
 			      struct treaty_tx *tx)
@@ -396,6 +467,11 @@ static int run_in_transaction(struct treaty_at *at, struct at_run *run,
 	struct at_ahead a = { .n = 0 };
 	int rc = tx ? enter(at, tx) : OK;
 
+	if (rc == OK && tx && st->kind == SQL_LOCK_TABLES && !c->has_joined &&
+	    !at->link.seata) {
+		rc = name_locker(at, tx);
+		return rc == OK ? run_among(at, run, st, &a) : rc;
+	}
 	/* libpq cannot copy in a pipeline. */
 	if (rc == OK)
 		rc = copies ? capture_admit(at, script)

@@ -6,22 +6,31 @@
 
 enum { WAITER, HOLDER, TRANSACTION, MAY_CANCEL, TABLE, BEGAN };
 
+#define BEGAN_US PG_MICROSECONDS("a.xact_start")
+
 /* The first waiter for a row has its tuple lock, and waits for the holder's transaction. The
- * others wait for that tuple lock, so they get the first one's blockers. Any role may run this. */
+ * others wait for that tuple lock, so they get the first one's blockers.
+ * pg_blocking_pids() also lists everyone ahead in the queue, which makes n * n / 2 edges. One of
+ * those is kept, if no holder is in the way. Any role may run this. */
 static const char list_sql[] =
-	"WITH lock AS (SELECT * FROM pg_catalog.pg_locks WHERE NOT granted OR locktype = 'tuple')"
-	" SELECT DISTINCT w.pid::text, holder::text, w.virtualtransaction,"
+	"WITH lock AS (SELECT *, ROW(locktype, database, relation, page, tuple, virtualxid,"
+	" transactionid, classid, objid, objsubid)::text AS tag"
+	" FROM pg_catalog.pg_locks WHERE NOT granted OR locktype = 'tuple'),"
+	" edge AS (SELECT w.pid, holder, w.virtualtransaction, w.relation,"
+	" pg_catalog.rank() OVER (PARTITION BY w.pid ORDER BY CASE WHEN (holder, w.tag) IN"
+	" (SELECT pid, tag FROM lock WHERE NOT granted) THEN holder END NULLS FIRST) AS place"
+	" FROM lock w LEFT JOIN lock ahead ON ahead.granted AND ahead.tag = w.tag"
+	" CROSS JOIN pg_catalog.unnest(pg_catalog.pg_blocking_pids(coalesce(ahead.pid, w.pid))) holder"
+	" WHERE NOT w.granted)"
+	" SELECT DISTINCT w.pid::text, w.holder::text, w.virtualtransaction,"
 	" (pg_catalog.pg_has_role(a.usesysid, 'USAGE')"
 	" OR pg_catalog.pg_has_role('pg_signal_backend', 'USAGE') AND NOT r.rolsuper)::text,"
 	" CASE WHEN a.datname = pg_catalog.current_database()"
-	" THEN coalesce(w.relation, own.relation)::pg_catalog.regclass::text END, " PG_MICROSECONDS(
-		"a.xact_start") " FROM lock w JOIN pg_catalog.pg_stat_activity a ON a.pid = w.pid"
-				" JOIN pg_catalog.pg_roles r ON r.oid = a.usesysid"
-				" LEFT JOIN lock own ON own.granted AND own.pid = w.pid"
-				" LEFT JOIN lock ahead ON ahead.granted AND (ahead.database, ahead.relation, ahead.page, ahead.tuple)"
-				" = (w.database, w.relation, w.page, w.tuple),"
-				" pg_catalog.unnest(pg_catalog.pg_blocking_pids(coalesce(ahead.pid, w.pid))) holder"
-				" WHERE NOT w.granted";
+	" THEN coalesce(w.relation, own.relation)::pg_catalog.regclass::text END, " BEGAN_US
+	" FROM edge w JOIN pg_catalog.pg_stat_activity a ON a.pid = w.pid"
+	" JOIN pg_catalog.pg_roles r ON r.oid = a.usesysid"
+	" LEFT JOIN lock own ON own.granted AND own.pid = w.pid"
+	" WHERE w.place = 1";
 
 static int list_waits(struct db *db, uint64_t age_ms, struct arena *arena,
 		      struct wait_edge **out, size_t *n)
@@ -105,6 +114,8 @@ const char *pg_wait_source_lacks(struct db *db, const char *user)
 
 		if (n < ARRAY_LEN(answers))
 			lack = answers[n == 3 && !db_facts(db).pooled ? 0 : n];
+		if (n == 0 && db_facts(db).pooled)
+			lack = "nothing_but_tracking";
 	}
 	arena_fini(&arena);
 	return lack;

@@ -10,10 +10,11 @@
 #include <stdio.h>
 
 #define POLL_MS         250
-#define QUIET_POLL_MS   500  /* of capture, while nobody waits */
-#define NOTICE_MS       200  /* a shorter statement or pause is not reported */
-#define VIEW_AGE_MS     150  /* below NOTICE_MS */
-#define RIGHTS_MS       5000 /* between two checks of the login's rights */
+#define QUIET_POLL_MS   500   /* of capture, while nobody waits */
+#define NOTICE_MS       200   /* a shorter statement or pause is not reported */
+#define VIEW_AGE_MS     150   /* below NOTICE_MS */
+#define RIGHTS_MS       5000  /* between two checks of the login's rights */
+#define CUT_LOG_MS      60000 /* between two warnings of a cut report */
 #define QUIET_REPORT_MS (WAIT_REPORT_MS_MAX - QUIET_POLL_MS)
 
 static const struct wait_source *const sources[] = {
@@ -46,8 +47,9 @@ struct watcher {
 		server; /* instance.id and .run of phase two's server */
 	uint64_t token;
 	uint64_t checked_ms, reported_ms, answered_ms;
-	bool sees;     /* this database's waits */
-	bool sees_all; /* by the coordinator's last reply */
+	uint64_t quiet_until_ms; /* about cut reports */
+	bool sees;               /* this database's waits */
+	bool sees_all;           /* by the coordinator's last reply */
 	bool had_rows;
 	struct buf missed; /* verdicts for the next report */
 };
@@ -64,6 +66,7 @@ struct wait_poll {
 	size_t n_edges;
 	struct buf rows;
 	size_t n_rows;
+	bool is_cut; /* at WAIT_ROWS_MAX */
 };
 
 /* ---- this process's sessions ---- */
@@ -279,7 +282,8 @@ static int read_joined_sessions(struct watcher *w, struct wait_poll *p)
 	const struct db_stmt stmt = {
 		.sql = BYTES(
 			"SELECT pid::text, xid, statement::text, for_ms::text, is_idle::text, holder,"
-			" may_cancel::text, client::text, (treaty_at.missing_detector_grant() IS NULL)::text"
+			" may_cancel::text, client::text, (treaty_at.missing_detector_grant() IS NULL"
+			" AND pg_catalog.current_setting('track_activities')::pg_catalog.bool)::text"
 			" FROM (SELECT) one LEFT JOIN"
 			" treaty_at.joined_sessions($1::pg_catalog.text, $2::pg_catalog.text::pg_catalog.bool) ON true"),
 		.params = params,
@@ -387,8 +391,10 @@ static int look(struct watcher *w, struct wait_poll *p)
 
 static void put_row(struct wait_poll *p, const struct wait_row *row)
 {
-	if (p->n_rows == WAIT_ROWS_MAX)
+	if (p->n_rows == WAIT_ROWS_MAX) {
+		p->is_cut = true;
 		return;
+	}
 	wait_row_put(&p->rows, row);
 	p->n_rows++;
 }
@@ -397,7 +403,7 @@ static void put_row(struct wait_poll *p, const struct wait_row *row)
 static void put_edges(struct wait_poll *p, const struct wait_row *session,
 		      bool *is_queued, size_t *queue, size_t *n_queued)
 {
-	for (size_t i = 0; i < p->n_edges && p->n_rows < WAIT_ROWS_MAX; i++) {
+	for (size_t i = 0; i < p->n_edges && !p->is_cut; i++) {
 		const struct wait_edge *e = &p->edges[i];
 		struct wait_row row = *session;
 		size_t next = 0;
@@ -477,11 +483,18 @@ static void report(struct watcher *w, struct wait_poll *p)
 				     .application_data = buf_bytes(&p->rows),
 				     .client_key = w->server,
 				     .count = w->token,
-				     .existed = w->sees,
+				     .existed = w->sees && !p->is_cut,
 				     .input = buf_bytes(&w->missed) };
 	struct msg reply;
 
 	w->reported_ms = clock_ms();
+	if (p->is_cut && w->reported_ms >= w->quiet_until_ms) {
+		w->quiet_until_ms = w->reported_ms + CUT_LOG_MS;
+		LOG_WARN(
+			"too many lock waits to report, so a deadlock across databases may last until a timeout; shorten the longest queue for a lock",
+			LOG_S("resource", w->r->id), LOG_U("waits", p->n_edges),
+			LOG_U("limit", WAIT_ROWS_MAX));
+	}
 	w->had_rows = p->n_rows > 0;
 	w->sees_all = false;
 	if (agent_ask_detector(w->r->link.treatyd, &request, &p->arena,

@@ -300,13 +300,39 @@ static int kill_query(struct db *db, const struct wait_edge *edge, bool *done)
 
 const struct wait_source my_wait_source = { list_innodb_waits, kill_query };
 
+/* Only for MySQL, which lists dynamic privileges by name, also after GRANT ALL. */
+static int read_is_system_user(struct innodb_view *v, bool *out)
+{
+	struct my_grants grants = { 0 };
+	const int rc = query_view(v, "SHOW GRANTS", &grants.lines);
+
+	*out = rc == OK &&
+	       my_grants_allow(&grants, "SYSTEM_USER", BYTES(""), BYTES(""));
+	return rc;
+}
+
+const char *my_wait_source_needs(struct db *db)
+{
+	struct arena arena;
+	struct innodb_view v = { .db = db, .arena = &arena };
+	bool is_system_user;
+	int rc;
+
+	arena_init(&arena, &mem_heap, 0);
+	rc = read_is_system_user(&v, &is_system_user);
+	arena_fini(&arena);
+	return rc != OK         ? "unknown"
+	       : is_system_user ? "system_user"
+				: "nothing";
+}
+
 const char *my_wait_source_lacks(struct db *db, const char *user)
 {
 	struct arena arena;
 	struct innodb_view v = { .db = db, .arena = &arena };
 	const char *tested = "performance_schema";
 	struct db_result server, any;
-	bool may_cancel = true;
+	bool may_cancel = true, may_cancel_all = true;
 	int rc;
 
 	if (!db_facts(db).session)
@@ -326,10 +352,15 @@ const char *my_wait_source_lacks(struct db *db, const char *user)
 	}
 	if (rc == OK && user &&
 	    !bytes_equal(db_value(&server, 0, SERVER_USER).data,
-			 bytes_of(user)))
+			 bytes_of(user))) {
 		rc = read_is_admin(&v, &may_cancel);
+		if (rc == OK && !db_is_mariadb(db))
+			rc = read_is_system_user(&v, &may_cancel_all);
+	}
 	arena_fini(&arena);
 	if (rc != OK)
 		return rc == E_DENIED ? tested : "unknown";
-	return may_cancel ? "nothing" : "connection_admin";
+	if (!may_cancel)
+		return "connection_admin";
+	return may_cancel_all ? "nothing" : "nothing_but_system_user";
 }

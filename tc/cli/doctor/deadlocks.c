@@ -24,6 +24,10 @@ static const struct detector_lack {
 	  "the proxy's user may not cancel this user's statements",
 	  "put this user into the proxy's setting database, or grant that one CONNECTION_ADMIN (MariaDB: CONNECTION ADMIN)",
 	  NULL },
+	{ "system_user",
+	  "this user has SYSTEM_USER and the proxy's user does not",
+	  "revoke SYSTEM_USER from this user, or run this as the admin, with the proxy's user for USER, and restart the proxy",
+	  "GRANT SYSTEM_USER ON *.* TO 'USER'" },
 	{ "superuser", "this role is a superuser and the proxy's is none",
 	  "give the service a role that is no superuser", NULL },
 	{ "pg_signal_backend",
@@ -35,6 +39,25 @@ static const struct detector_lack {
 	  "put this role into the proxy's setting database, or grant that one pg_read_all_stats",
 	  NULL },
 };
+
+/* Without track_activities the server lists no session's state, and no start of a transaction. */
+static bool check_tracking(struct exam *e)
+{
+	struct db_result r;
+
+	if (!exam_query(e, DOCTOR_DEADLOCKS, "SHOW track_activities", &r))
+		return false;
+	if (bytes_equal(db_value(&r, 0, 0).data, BYTES("on")))
+		return true;
+	doctor_add(
+		e->doctor, DOCTOR_DEADLOCKS, FOUND_WARNING,
+		"track_activities is off for this role's sessions, so a deadlock across services can last for ever");
+	doctor_fix(
+		e->doctor,
+		"as a superuser, remove that setting from the server, the database and the role, and restart the service",
+		NULL);
+	return false;
+}
 
 /* Through a proxy it is about phase two's login, which only the proxy can try. */
 static void check_parser_deadlocks(struct exam *e)
@@ -53,6 +76,11 @@ static void check_parser_deadlocks(struct exam *e)
 		lack = bytes_of(my_wait_source_lacks(e->db, NULL));
 	else if (reported)
 		lack = bytes_of(reported + strlen(field));
+	if (bytes_has_prefix(lack, BYTES("nothing_but_system_user")))
+		lack = bytes_of(my_wait_source_needs(e->db));
+	if (bytes_has_prefix(lack, BYTES("nothing_but_tracking")) &&
+	    !check_tracking(e))
+		return;
 	for (size_t i = 0; i < ARRAY_LEN(lacks); i++) {
 		if (!bytes_has_prefix(lack, bytes_of(lacks[i].name)))
 			continue;
@@ -79,7 +107,8 @@ static void check_captured_deadlocks(struct exam *e)
 	struct db_result r;
 	struct bytes grant;
 
-	if (!exam_query(
+	if (!check_tracking(e) ||
+	    !exam_query(
 		    e, DOCTOR_DEADLOCKS,
 		    "SELECT treaty_at.missing_detector_grant(), count(*) FILTER (WHERE rolsuper AND rolname = session_user)"
 		    " > count(*) FILTER (WHERE rolsuper AND r.oid = p.proowner) FROM pg_catalog.pg_roles r, pg_catalog.pg_proc p"

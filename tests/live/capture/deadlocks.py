@@ -11,6 +11,7 @@ import json
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from capture_world import Library, Session, check, check_equal, main, start_pooler, threads, until
 
@@ -119,6 +120,77 @@ def test_the_younger_gets_a_conflict_through_the_proxy_and_in_libtreaty(w):
     for running in [threads.submit(meet, row, *case) for row, case in enumerate(cases, 1)]:
         running.result()
     check_equal("the victims", victims(w) - before, len(cases))
+
+
+def test_a_cycle_through_lock_table_ends_and_the_snapshot_follows_the_lock(w):
+    db = w.database(SCHEMA + "; CREATE TABLE spare (id int PRIMARY KEY)")
+    _, parsed = banks(w)
+    locks = "LOCK TABLE spare IN SHARE MODE", "LOCK TABLE account IN EXCLUSIVE MODE"
+    waiters = "SELECT count(*) FROM pg_locks WHERE relation = 'account'::regclass AND NOT granted"
+
+    def run(session, *texts):
+        for text in texts:
+            check(text, not (answer := session.attempt(text)).error, answer.error)
+        return answer.rows
+
+    def bound_after_begin(db, xid):
+        session = Session(db.proxied)
+        run(session, "BEGIN ISOLATION LEVEL REPEATABLE READ", f"SET treaty_xid = '{xid}'")
+        check_equal("a lock after the proxy's first query", session.attempt(locks[0]).state, "40001")
+        run(session, "ROLLBACK", "BEGIN")
+        return session
+
+    for n, client in enumerate((proxied, bound_after_begin, library), 1):
+        old, young = w.begin(), w.begin()
+        callers = client(db, old), holding(proxied(parsed, young), 20)
+        callees = proxied(parsed, old), client(db, young)
+        run(callers[0], *locks)
+        winner, victim = later(callees[0], 20), threads.submit(callees[1].attempt, locks[1])
+        fails(f"LOCK TABLE in {client.__name__}", victim, "40001", f"{young} waits for a lock of {old}")
+        callers[1].sql("ROLLBACK")
+        succeeds("the winner", winner)
+        run(callers[0], "COMMIT")
+        close(w, (old, young), *callers, *callees)
+
+        xid, writer = w.begin(), db.admin()
+        writer.sql("BEGIN; " + bump(1))
+        reader = client(db, xid)
+        run(reader, "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ", r"SET LOCAL application_name = E'a''\\'")
+        waiting = threads.submit(run, reader, *locks)
+        until("it waits", lambda: waiting.done() or db.root.sql(waiters) == "1")
+        writer.sql("COMMIT")
+        waiting.result(20)
+        seen = run(reader, "SELECT n || current_setting('application_name') FROM account WHERE id = 1")
+        check_equal(f"{client.__name__} sees the write, and has its name again", seen, f"{n}a'\\")
+        close(w, (xid,), reader, writer)
+    db.stop()
+
+
+def test_a_long_queue_hides_no_wait_and_a_cut_report_is_logged(w):
+    db = w.database(SCHEMA)
+    xid, ended, pool = w.begin(), w.begin(), ThreadPoolExecutor(70)
+    holders, waiters = [db.admin() for _ in range(32)], [direct(db, xid) for _ in range(70)]
+    holders[0].sql("BEGIN; SELECT pg_advisory_xact_lock_shared(1); " + bump(1))
+    queue = [pool.submit(session.attempt, "SELECT pg_advisory_xact_lock(1); ROLLBACK") for session in waiters]
+    until("all wait", lambda: db.root.sql("SELECT count(*) FROM pg_locks WHERE NOT granted") == "70")
+    waiting = later(last := proxied(db, ended), 1)
+    w.tc.decide(ended, "rollback")
+    fails("a wait beside the queue", waiting, "25000", "has ended")
+    check("no report was cut", "too many lock waits" not in db.proxy.log())
+
+    for holder in holders[1:]:
+        holder.sql("BEGIN; SELECT pg_advisory_xact_lock_shared(2)")
+    holders[0].sql("ROLLBACK")
+    for session, future in zip(waiters, queue):
+        succeeds("a waiter", future)
+        session.sql(f"BEGIN; SELECT treaty_at.join('{xid}', true)")
+    queue = [pool.submit(session.attempt, "SELECT pg_advisory_xact_lock(2); ROLLBACK") for session in waiters]
+    until("70 waiters for 31 holders are logged", lambda: "too many lock waits" in db.proxy.log())
+    close(w, (), *holders)
+    for future in queue:
+        succeeds("a waiter", future)
+    close(w, (xid,), last, *waiters)
+    db.stop()
 
 
 def test_a_released_client_is_cancelled_only_if_there_is_no_other(w):
@@ -289,6 +361,9 @@ def test_a_managed_admin_needs_two_grants(w):
     fails("with them, it", waiting, "25000", "has ended")
     check_equal("the doctor", finding(db.dsn)["status"], "ok")
     check("for a superuser, it warns", "is a superuser" in str(finding(db.dsn.replace("app@", "treaty@"))))
+    db.root.sql(f"ALTER DATABASE {db.name} SET track_activities = off")
+    blind = finding(db.dsn)
+    check("without track_activities, it warns", blind["status"] == "warning" and "track_activities" in blind["what"])
     holder.close()
     db.stop()
 

@@ -280,6 +280,10 @@ def without_the_rights_a_wait_is_left_alone() -> None:
         ("of_process", DIRECT.port, "ok" if admin.mariadb else "warning"),
     ):
         check_equal(f"the doctor, as {user} at {port}", ask_doctor(user, port)["status"], status)
+    if not admin.mariadb:
+        found = ask_doctor("treaty", of_operator.ports["mysql"])
+        check("a service has SYSTEM_USER", found["status"] == "warning" and "GRANT SYSTEM_USER" in str(found), found)
+        check_equal("so has the proxy's user", ask_doctor("shop", start_proxy("treaty").ports["mysql"])["status"], "ok")
 
 
 TOGETHER = [

@@ -323,6 +323,9 @@ func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
 	if st.Kind == TextPassive || st.Kind == TextBegin {
 		if !l.joined && !l.wroteOutside {
 			l.adopt(ctx, s)
+			if st.LocksTable && s.XID != "" {
+				return nameLocker(ctx, conn, s.XID)
+			}
 		}
 		return nil
 	} else if s.XID == "" {
@@ -348,6 +351,23 @@ func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
 	}
 	st.planWait()
 	return nil
+}
+
+// nameLocker shows the xid to the deadlock detector without taking the snapshot; see capture/03_detector.sql.
+func nameLocker(ctx context.Context, conn Conn, xid string) error {
+	const prefix, xidMax = "treaty lock ", 51
+	name, err := conn.Query(ctx, "SHOW application_name")
+	if err != nil {
+		return err
+	}
+	if len(xid) > xidMax {
+		xid = xid[len(xid)-xidMax:]
+	}
+	set := "SET LOCAL application_name = '" + prefix + xid + "'"
+	if !strings.HasPrefix(name, prefix) {
+		set += "; SET LOCAL treaty.application_name = E'" + strings.NewReplacer(`\`, `\\`, "'", "''").Replace(name) + "'"
+	}
+	return conn.Exec(ctx, set)
 }
 
 // planWait decides whether the statement waits for locked rows.

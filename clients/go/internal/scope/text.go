@@ -65,6 +65,7 @@ type Text struct {
 	Lock       Lock
 	CursorLock Lock // of the cursors that it declares, which lock rows as they are read
 	Fetches    bool // one is FETCH or MOVE
+	LocksTable bool // one is LOCK
 }
 
 // Describe classifies the SQL of a call or a batch. backslashes is true if standard_conforming_strings is off.
@@ -155,6 +156,8 @@ func (t *Text) add(l *lexer) bool {
 		t.CursorLock.raise(lock)
 	case oneOf(first, "FETCH", "MOVE"):
 		t.Fetches = true
+	case oneOf(first, "LOCK"):
+		t.LocksTable = true
 	}
 	if oneOf(head[0], "CREATE") || oneOf(head[0], "COPY") && to {
 		t.Scans = ScansTables

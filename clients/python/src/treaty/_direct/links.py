@@ -34,6 +34,7 @@ _STATUSES = (Status.IDLE, Status.OPEN, Status.OPEN, Status.FAILED, Status.GONE)
 
 _EXPLAIN = "EXPLAIN (VERBOSE, FORMAT JSON) "
 _JSON_OID = 114
+_LOCKER = "treaty lock "
 _CALL = "SELECT treaty_at.{}($1, $2::pg_catalog.text::pg_catalog.{}[])"
 
 
@@ -133,6 +134,13 @@ class Link(ABC):
     def in_transaction(self) -> bool:
         """True if the next statement runs in a transaction block that has not failed."""
         return self.status() is Status.OPEN or self.status() is Status.IDLE and not self.autocommits()
+
+    async def name_locker(self, xid: str) -> None:
+        """Shows the xid to the deadlock detector without taking the snapshot; see capture/03_detector.sql."""
+        sql, name = f"SET LOCAL application_name = '{_LOCKER}{xid[-51:]}'", self.setting("application_name") or ""
+        if not name.startswith(_LOCKER):
+            sql += "; SET LOCAL treaty.application_name = E'" + name.replace("\\", "\\\\").replace("'", "''") + "'"
+        await self.begin(sql, wraps=False)
 
     async def test(self, condition: str) -> bool:
         return await self.value(f"({condition})::pg_catalog.text") == "true"

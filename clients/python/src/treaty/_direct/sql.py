@@ -45,6 +45,7 @@ class Text(NamedTuple):
     fetches: bool = False
     states_write: bool = False  # its keywords say that it writes, also as MySQL's SQL
     scans: Scans = Scans.NONE
+    locks_table: bool = False
 
 
 NO_CONTROL = (Kind.PASSIVE, Kind.QUERY)
@@ -130,7 +131,7 @@ def _classify_statement(sql: str, source: str) -> Text:
     elif (first, second) == ("PREPARE", "TRANSACTION") and third != "AS":
         kind = Kind.ESCAPE
     if kind is not Kind.QUERY:
-        return Text(kind)
+        return Text(kind, locks_table=first == "LOCK")
     states_write = bool(_STATED_WRITE.match(sql))
     writes = states_write and first in _WRITES
     runs = writes or first in _RUNS or first == "EXPLAIN" and second in ("ANALYZE", "ANALYSE")
@@ -168,6 +169,7 @@ def _classify(sql: str, backslash_escapes: bool) -> Text:
         any(text.fetches for text in texts),
         any(text.states_write for text in texts),
         Scans.TABLES if any(text.scans for text in texts) else Scans.NONE,
+        any(text.locks_table for text in texts),
     )
 
 

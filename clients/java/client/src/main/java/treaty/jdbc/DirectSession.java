@@ -138,6 +138,10 @@ final class DirectSession extends Session {
             strictMark = null;
             return call.call();
         } else if (postgres.isAborted() || text.kind() == Kind.PASSIVE || text.kind() == Kind.BEGIN) {
+            String xid = context.scope().xid();
+            if (text.locksTable() && xid != null && membership == Membership.NONE && !postgres.isAborted()) {
+                nameLocker(xid);
+            }
             return call.call();
         }
         enter(context, "");
@@ -149,6 +153,17 @@ final class DirectSession extends Session {
             noteWrite(wrote);
         }
         return result;
+    }
+
+    /** Shows the xid to the deadlock detector without taking the snapshot; see capture/03_detector.sql. */
+    private void nameLocker(String xid) throws SQLException {
+        String prefix = "treaty lock ";
+        String name = query("SHOW application_name");
+        String set = "SET LOCAL application_name = '" + prefix + xid.substring(Math.max(0, xid.length() - 51)) + "'";
+        if (!name.startsWith(prefix)) {
+            set += "; SET LOCAL treaty.application_name = E'" + name.replace("\\", "\\\\").replace("'", "''") + "'";
+        }
+        send(set);
     }
 
     private Object callAndWait(Context context, SqlText text, boolean repeatable,

@@ -32,6 +32,7 @@ final class SqlText {
     private Lock lock = Lock.NONE;
     private Lock cursorLock = Lock.NONE;
     private boolean fetches;
+    private boolean locksTable;
     private boolean namesTable;
     private Scans scans = Scans.NONE;
 
@@ -91,6 +92,10 @@ final class SqlText {
 
     Kind kind() {
         return kind;
+    }
+
+    boolean locksTable() {
+        return locksTable;
     }
 
     boolean ends() {
@@ -202,6 +207,7 @@ final class SqlText {
             case "EXECUTE" -> lock = lock.or(Lock.ROWS);
             case "DECLARE" -> cursorLock = cursorLock.or(locks);
             case "FETCH", "MOVE" -> fetches = true;
+            case "LOCK" -> locksTable = true;
             default -> { }
         }
         Kind found = kindOf(head);

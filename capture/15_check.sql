@@ -201,6 +201,46 @@ LANGUAGE sql STABLE AS $$
   GROUP BY known.queue ORDER BY known.queue
 $$;
 
+-- At most one row, about the tables of TimescaleDB and Citus that are not excluded. TimescaleDB
+-- copies a table's triggers to each chunk with the owner's rights, and refuses to enable them there.
+-- Citus refuses triggers, or fires them on its shards.
+CREATE OR REPLACE FUNCTION treaty_at.unsupported_tables() RETURNS TABLE (problem text, remedy text)
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+  excluded jsonb := treaty_at.settings() -> 'exclude';
+  hypertables oid[];
+  distributed oid[];
+BEGIN
+  IF EXISTS (SELECT FROM pg_class WHERE relname = 'hypertable'
+               AND relnamespace = to_regnamespace('_timescaledb_catalog')) THEN
+    hypertables := ARRAY(
+      SELECT c.oid FROM _timescaledb_catalog.hypertable h
+      JOIN pg_namespace n ON n.nspname = h.schema_name
+      JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = h.table_name);
+  END IF;
+  IF to_regclass('pg_catalog.pg_dist_partition') IS NOT NULL THEN
+    distributed := ARRAY(SELECT logicalrelid::oid FROM pg_catalog.pg_dist_partition);
+  END IF;
+  RETURN QUERY
+  WITH missing (product, entry) AS (
+    SELECT CASE WHEN c.oid = ANY (hypertables) THEN 'TimescaleDB' ELSE 'Citus' END,
+           (n.nspname || '.' || c.relname) COLLATE "default"
+    FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+    WHERE c.oid = ANY (hypertables || distributed) AND NOT c.relispartition
+      AND n.nspname <> '_timescaledb_internal' AND NOT treaty_at.is_listed('exclude', c.oid, '')
+    UNION ALL
+    SELECT 'TimescaleDB', '_timescaledb_internal.*' -- the chunks
+    WHERE hypertables <> '{}' AND NOT excluded ?| '{*,_timescaledb_internal.*}'
+  )
+  SELECT format('capture cannot cover the tables of %s: %s',
+                string_agg(DISTINCT product, ' and '), string_agg(entry, ', ' ORDER BY entry)),
+         format('run "treaty at install" with --exclude ''%s'','
+                ' and write those tables outside global transactions',
+                replace(array_to_string(ARRAY(SELECT jsonb_array_elements_text(excluded))
+                                        || array_agg(entry ORDER BY entry), ','), '''', $q$'"'"'$q$))
+  FROM missing HAVING count(*) > 0;
+END $$;
+
 -- A warning if no agent runs. Agents of every version renew treaty_at.uncovered within ten seconds.
 -- A standby needs none, nor does a logical subscriber, which excludes all its tables.
 CREATE OR REPLACE FUNCTION treaty_at.agent_problems() RETURNS TABLE (problem text, remedy text)
@@ -248,6 +288,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET j
   WHERE NOT has_schema_privilege('public', 'treaty_at', 'USAGE')
      OR NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'treaty_at.recheck'::regclass
                       AND tgenabled = 'A')
+  UNION ALL SELECT true, * FROM treaty_at.unsupported_tables()
   UNION ALL
   SELECT false, format('the role %I can write on a direct connection, but cannot run'
                        ' "treaty agent", a proxy, libtreaty''s phase two or pg_dump',

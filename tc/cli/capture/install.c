@@ -43,6 +43,16 @@ static const char changed_promises[] =
 	"    role, unless that is in --grant or has pg_read_all_data.\n"
 	"  - Seata's client can no longer write here.\n";
 
+static const char refuse_unsupported[] =
+	"DO $$\n"
+	"DECLARE\n"
+	"  refusal text := (SELECT problem || '; ' || remedy FROM treaty_at.unsupported_tables());\n"
+	"BEGIN\n"
+	"  IF refusal IS NOT NULL THEN\n"
+	"    RAISE '%', refusal USING ERRCODE = '55000';\n"
+	"  END IF;\n"
+	"END $$;\n";
+
 struct install_options {
 	const char *const *grant, *const *exclude, *const *version_columns;
 	const char *const *service_roles;
@@ -100,6 +110,7 @@ static void put_schema(struct buf *sql, const struct install_options *o)
 	buf_put_text(sql, o->allow_publication ? "" : refuse_publication);
 	buf_put(sql, (struct bytes){ script, sizeof script });
 	put_list(sql, "exclude", o->exclude);
+	buf_put_text(sql, refuse_unsupported);
 	put_list(sql, "version_columns", o->version_columns);
 	put_role_calls(sql, "require_login_role", o->service_roles);
 	for (const char *const *role = o->grant; role && *role; role++) {

@@ -414,6 +414,34 @@ def test_the_install_and_the_check_name_job_queues(w):
         check("the remedy", "docs/guides/messages.md" in said, said)
 
 
+def test_the_install_and_the_check_name_the_remedy_for_timescaledb_and_citus(w):
+    """The two catalogs stand in for the extensions, with the columns of their install scripts."""
+    tables = ";".join(f"CREATE TABLE {name} (id int PRIMARY KEY)" for name in ("reading", "event", "log", "account"))
+    db = w.database(tables, install=False, serve=False)
+    db.root.sql(
+        "CREATE SCHEMA _timescaledb_catalog; CREATE SCHEMA _timescaledb_internal;"
+        "CREATE TABLE _timescaledb_catalog.hypertable AS SELECT 'public'::name schema_name, 'reading'::name table_name;"
+        "CREATE TABLE _timescaledb_internal._hyper_1_1_chunk () INHERITS (reading);"
+        "SET allow_system_table_mods = on; CREATE TABLE pg_catalog.pg_dist_partition (logicalrelid regclass)"
+    )
+
+    def remedy(*words):
+        said = w.tc.treaty("at", *words)
+        check(f"at {words[0]} fails", said.returncode != 0, said.stdout)
+        return re.search(r"tables of (\w+).*?--exclude '(.*?)'", said.stdout + said.stderr, re.DOTALL).groups()
+
+    for given in "log", "log,reading":
+        product, advised = remedy("install", db.admin_dsn, "--exclude", given)
+        entries = sorted(advised.replace("public.", "").split(","))
+        check_equal("the remedy", (product, entries), ("TimescaleDB", ["_timescaledb_internal.*", "log", "reading"]))
+    check_equal("what is installed", db.root.sql("SELECT count(*) FROM pg_namespace WHERE nspname = 'treaty_at'"), "0")
+    db.install("--exclude", advised)
+    db.root.sql("INSERT INTO pg_dist_partition VALUES ('event')")
+    check_equal("the check's remedy", remedy("check", db.dsn), ("Citus", advised + ",public.event"))
+    db.install("--exclude", advised + ",public.event")
+    w.tc.good("at", "check", db.dsn)
+
+
 def test_the_install_and_the_check_name_published_tables_that_refuse_a_delete(w):
     cases = [
         "CREATE TABLE {t} (id int); {publish}",

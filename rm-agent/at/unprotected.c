@@ -107,6 +107,41 @@ static void report_sent_write(struct treaty_at *at, struct treaty_tx *tx)
 	unbound_fail_bypass(tx, true);
 }
 
+/* Whether the text would commit changes that have no undo record yet. */
+static bool commits_changes(const struct treaty_at *at, struct bytes sql)
+{
+	static const char *const rollback[] = { "ROLLBACK", NULL };
+	static const char *const settings[] = { "SET", NULL };
+
+	if (!local_is_open(at) || !local_has_changes(&at->local))
+		return false;
+	sql = glance_skip(DIALECT_MYSQL, sql);
+	if (glance_starts(sql, settings))
+		return glance_mentions(sql, BYTES("autocommit"));
+	return intent_of(DIALECT_MYSQL, sql, INTENT_ENDS) &&
+	       !glance_starts(sql, rollback);
+}
+
+static const char *stop_native_commit(struct treaty_at *at,
+				      struct treaty_tx *tx)
+{
+	if (MYCLIENT_CAN_REFUSE) {
+		(void)agent_fail(
+			E_STATE,
+			"refused: a native call would commit writes of %s without their undo record; it has not run. Prefix the call with treaty_, as in treaty_mysql_commit()",
+			treaty_xid(tx));
+		unbound_fail_bypass(tx, false);
+		return treaty_last_error();
+	}
+	local_reset(at);
+	(void)agent_fail(
+		E_STATE,
+		"a native call has committed writes of %s to %s without their undo record, so whatever they changed has stayed. Prefix the call with treaty_, as in treaty_mysql_commit()",
+		treaty_xid(tx), treaty_at_resource(at));
+	unbound_fail_bypass(tx, true);
+	return NULL;
+}
+
 static const char *admit_native(const struct myclient_command *c)
 {
 	struct treaty_at *at;
@@ -122,6 +157,8 @@ static const char *admit_native(const struct myclient_command *c)
 	if (!at || c->kind == MYCLIENT_PREPARE)
 		return NULL;
 	tx = at->link.current(at->link.ctx);
+	if (tx && c->kind == MYCLIENT_QUERY && commits_changes(at, c->sql))
+		return stop_native_commit(at, tx);
 	writes = c->kind == MYCLIENT_QUERY
 			 ? intent_of(DIALECT_MYSQL, c->sql, INTENT_WRITES)
 			 : mysql_stmt_field_count(c->stmt) == 0 ||

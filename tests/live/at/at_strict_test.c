@@ -844,6 +844,31 @@ static void test_a_native_write_in_a_local_transaction_does_not_stay(
 	assert_int_equal(client_close(&c), 100);
 }
 
+static void test_a_native_commit_keeps_no_write_silently(void **state)
+{
+	static const char *const commits[] = { NULL, "commit",
+					       "START TRANSACTION",
+					       "SET autocommit = 1" };
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(commits); i++) {
+		struct client c = client_open(strict, MY);
+		struct treaty_tx *tx;
+		bool ran;
+
+		must(treaty_mysql_autocommit(c.conn, false));
+		must(treaty_begin(strict, "pay", 30000, &tx));
+		passes(&c, NATIVE, DEBIT);
+		ran = commits[i] ? run_natively(c.conn, NATIVE, commits[i])
+				 : !mysql_commit(c.conn);
+		assert_int_equal(ran, TREATY_LIBMYSQLCLIENT);
+		passes(&c, NATIVE, "ROLLBACK");
+		cannot_commit(tx,
+			      ran ? "changed has stayed" : "it has not run");
+		assert_int_equal(client_close(&c), ran ? 70 : 100);
+	}
+}
+
 static int decline_after_a_native_debit(struct treaty_tx *tx, void *conn)
 {
 	(void)tx;
@@ -1060,6 +1085,7 @@ int main(void)
 		cmocka_unit_test(test_a_native_write_fails_its_transaction),
 		cmocka_unit_test(
 			test_a_native_write_in_a_local_transaction_does_not_stay),
+		cmocka_unit_test(test_a_native_commit_keeps_no_write_silently),
 		cmocka_unit_test(
 			test_a_decline_says_if_a_native_write_has_stayed),
 #if !TREATY_LIBMYSQLCLIENT

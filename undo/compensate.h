@@ -221,8 +221,8 @@ bool plan_is_rebased(const struct plan *p, size_t table, const struct row *key);
  * `reason` is borrowed, and escaped for JSON. */
 void plan_doubt_table(struct plan *p, size_t table, const char *reason);
 
-/* After plan_check(): appends where the undo deviates from the record, for the history. Of an
- * operator's values it gives the numbers, and only the names of other columns. */
+/* After plan_check(): appends where the undo deviates from the record, for the history. Of what
+ * a resolution writes it gives the numbers, and only the names of other columns. */
 void plan_put_notes(const struct plan *p, struct buf *out);
 
 /*

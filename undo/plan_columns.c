@@ -137,12 +137,14 @@ static bool is_number(struct value v)
 
 /* "wrote shop.wallet (id = 1): balance 77 -> 137, note". A text may be a secret. */
 static void put_written_row(struct buf *out, const struct table *t,
-			    const struct subject *s)
+			    const struct subject *s, const struct row *target)
 {
 	const char *between = ": ";
 
 	buf_printf(out, "%s%s ", out->len > 0 ? "; " : "",
-		   s->now ? "wrote" : "inserted");
+		   !target  ? "deleted"
+		   : s->now ? "wrote"
+			    : "inserted");
 	table_put_name(out, t);
 	for (size_t i = 0; i < t->n_key; i++) {
 		buf_put_text(out, i ? ", " : " (");
@@ -151,13 +153,14 @@ static void put_written_row(struct buf *out, const struct table *t,
 		typed_put_excerpt(out, row_key(t, s->key, i));
 	}
 	buf_put_text(out, t->n_key > 0 ? ")" : "");
-	for (size_t i = 0; i < t->n_columns; i++) {
-		const struct value v = s->target->values[i];
+	for (size_t i = 0; target && i < t->n_columns; i++) {
+		const struct value v = target->values[i];
 		const struct value old =
 			s->now ? s->now->values[i] : (struct value){ 0 };
 
-		if (!s->given[i] || table_is_key(t, i) ||
-		    t->columns[i].stamped || (s->now && value_equal(old, v)))
+		if ((s->given && !s->given[i]) || table_is_key(t, i) ||
+		    t->columns[i].stamped || t->columns[i].generated ||
+		    (s->now && value_equal(old, v)))
 			continue;
 		buf_put_text(out, between);
 		buf_put(out, t->columns[i].name);
@@ -181,11 +184,18 @@ static void put_written(const struct plan *p, struct buf *out)
 	for (size_t i = 0; i < p->record->n_tables; i++)
 		for (size_t k = 0; k < p->tables[i].n; k++) {
 			const struct subject *s = p->tables[i].subjects[k];
+			const struct row *target;
 
-			if (s->verdict == VERDICT_SET && s->given &&
-			    !row_equal(p->tables[i].was, s->now, s->target) &&
+			if (s->verdict == VERDICT_REPAIR)
+				target = s->first->before;
+			else if (s->verdict == VERDICT_SET && s->given)
+				target = s->target;
+			else
+				continue;
+			if (!row_equal(p->tables[i].was, s->now, target) &&
 			    n++ < ROWS_MAX)
-				put_written_row(out, p->tables[i].was, s);
+				put_written_row(out, p->tables[i].was, s,
+						target);
 		}
 	if (n > ROWS_MAX)
 		buf_printf(out, "; wrote %zu more rows", n - ROWS_MAX);

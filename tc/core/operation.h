@@ -19,6 +19,7 @@
 #include "tc/core/core.h"
 
 struct answer;
+struct branch;
 struct gtx;
 
 struct operation {
@@ -46,6 +47,10 @@ const char *resolution_words(enum resolution r);
 void audit_stage(struct core *c, const struct request *rq,
 		 const struct answer *a, struct bytes actor,
 		 struct bytes reason);
+
+/* Stages the entry of an agent's answer to a resolution. `outcome` is the history's text, or empty. */
+void audit_stage_result(struct core *c, const struct branch *b, bool is_applied,
+			struct bytes outcome);
 
 /* Why, and who: for the history. Cut; in the step's arena or borrowed. */
 struct bytes request_why(struct core *c, const struct request *rq);

@@ -4,6 +4,7 @@
 #include "base/xid.h"
 #include "tc/core/answer.h"
 #include "tc/core/database_waits.h"
+#include "tc/core/operation.h"
 #include "tc/core/parts/footprint.h"
 #include "tc/core/queue.h"
 #include "tc/core/rows.h"
@@ -453,6 +454,9 @@ static void say_outcome(struct core *c, const struct branch *b,
 				      (const char *)o->error.data);
 	}
 	row_history(c, &line);
+	if (b->mode == MODE_AT && b->resolution != RESOLVE_NONE &&
+	    (o->done || branch_hung(o->next)))
+		audit_stage_result(c, b, o->done, line.text);
 }
 
 /* The agent has written nothing. A retry must not repeat values that it has refused, but repeats

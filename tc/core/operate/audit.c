@@ -200,3 +200,35 @@ void audit_stage(struct core *c, const struct request *rq,
 	e->forced = true;
 	e->audit = entry;
 }
+
+void audit_stage_result(struct core *c, const struct branch *b, bool is_applied,
+			struct bytes outcome)
+{
+	const struct bytes key = gtx_facts(b->gtx).key;
+	struct audit entry = {
+		.wall_ms = c->wall_ms,
+		.actor = BYTES("agent"),
+		.action = BYTES("resolve_result"),
+		.xid = fx_xid(&c->fx, c->config.coordinator,
+			      b->gtx->party.number),
+		.branch = b->id,
+		.err = is_applied ? OK : E_DIRTY,
+	};
+	struct effect *e;
+	struct buf out;
+	struct json j;
+
+	buf_init(&out, &c->fx.arena.as_mem);
+	json_init(&j, &out);
+	json_object(&j, NULL);
+	if (key.len > 0)
+		json_text(&j, "business_key", key);
+	json_array(&j, "changes");
+	if (outcome.len > 0)
+		json_masked(&j, NULL, outcome);
+	json_end(&j);
+	json_end(&j);
+	entry.detail = fx_take(&c->fx, &out);
+	e = fx_add(&c->fx, FX_AUDIT);
+	e->audit = entry;
+}

@@ -271,6 +271,24 @@ def test_only_give_back_follows_a_row_that_changed_again(s):
     history_says(xid, "(id = 1): stock 114 -> 115")
 
 
+def test_the_audit_log_has_the_result_of_each_resolution(s):
+    xid = s.branches(take("plain"))
+    s.outside("UPDATE plain SET stock = 7 WHERE id = 1")
+    branch = hangs(xid)["id"]
+    s.outside("UPDATE plain SET stock = 8 WHERE id = 1")
+    resolve(8, xid, branch, "--use-undo")
+    resolve(0, xid, branch, "--use-undo")
+    s.holds("plain", "100 a, 100 a, 100 a")
+
+    def results():
+        return [entry for entry in w.tc.api("audit?xid=" + xid)["audit"] if entry["action"] == "resolve_result"]
+
+    until("both results", lambda: len(results()) == 2)
+    applied, failed = results()
+    check("the first has failed", failed["outcome"] != "ok" and "failed" in str(failed["change"]), failed)
+    check("the second says what it overwrote", applied["outcome"] == "ok" and "stock 8 -> 100" in str(applied), applied)
+
+
 def test_a_retry_does_not_repeat_a_failed_give_back(s):
     xid = s.branches(take("plain"))
     s.outside("UPDATE plain SET stock = 499 WHERE id = 1")

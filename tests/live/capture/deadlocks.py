@@ -157,7 +157,7 @@ def test_a_cycle_through_lock_table_ends_and_the_snapshot_follows_the_lock(w):
         reader = client(db, xid)
         run(reader, "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ", r"SET LOCAL application_name = E'a''\\'")
         waiting = threads.submit(run, reader, *locks)
-        until("it waits", lambda: waiting.done() or db.root.sql(waiters) == "1")
+        until("it waits", lambda waiting=waiting: waiting.done() or db.root.sql(waiters) == "1")
         writer.sql("COMMIT")
         waiting.result(20)
         seen = run(reader, "SELECT n || current_setting('application_name') FROM account WHERE id = 1")
@@ -181,7 +181,7 @@ def test_a_long_queue_hides_no_wait_and_a_cut_report_is_logged(w):
     for holder in holders[1:]:
         holder.sql("BEGIN; SELECT pg_advisory_xact_lock_shared(2)")
     holders[0].sql("ROLLBACK")
-    for session, future in zip(waiters, queue):
+    for session, future in zip(waiters, queue, strict=True):
         succeeds("a waiter", future)
         session.sql(f"BEGIN; SELECT treaty_at.join('{xid}', true)")
     queue = [pool.submit(session.attempt, "SELECT pg_advisory_xact_lock(2); ROLLBACK") for session in waiters]

@@ -345,6 +345,11 @@ def a_synchronization_waits_for_the_global_commit(bank: Bank) -> None:
     assert bank.logged("the listed one has run")
 
 
+def a_transacted_rabbit_template_is_refused_in_a_block(bank: Bank) -> None:
+    bank.expect("rabbit/block", 200, UNTOUCHED, "[txRollback, a transacted RabbitTemplate is refused")
+    bank.expect("rabbit/public", 200, DEBITED, "[txCommit]")
+
+
 def a_response_before_the_decision_is_logged(bank: Bank) -> None:
     bank.expect("early-response", 200, UNTOUCHED)
     assert bank.logged("WARN.*earlyResponse has sent its response")
@@ -421,6 +426,7 @@ def main(build: str, *words: str) -> int:
                 a_participants_call_fails_in_an_exception_handler,
                 a_local_transaction_refuses_independent_calls,
                 a_synchronization_waits_for_the_global_commit,
+                a_transacted_rabbit_template_is_refused_in_a_block,
                 a_response_before_the_decision_is_logged,
                 a_thrown_decline_passes_breakers_and_fallbacks,
                 a_participant_that_returns_false_has_failed,

@@ -25,6 +25,8 @@ public final class Synchronizations implements BeanPostProcessor {
     /** Their synchronizations manage the local transaction's resources. The first has the method's empty default. */
     private static final String[] LIBRARIES = {"org.springframework.*", "org.mybatis.*", "com.baomidou.*",
         "treaty.spring.internal.CommittedTransactions$*"};
+    /** Its synchronization commits a transacted channel. */
+    private static final String RABBIT = "org.springframework.amqp.rabbit.connection.ConnectionFactoryUtils";
     /** Marks a transaction whose work is over. Spring still calls it active during afterCommit. */
     private static final TransactionSynchronization COMMITTING = new TransactionSynchronization() { };
 
@@ -79,6 +81,13 @@ public final class Synchronizations implements BeanPostProcessor {
     }
 
     private TransactionSynchronization replace(Scope scope, TransactionSynchronization own) {
+        if (own.getClass().getNestHost().getName().equals(RABBIT)) {
+            var refusal = new IllegalStateException("a transacted RabbitTemplate is refused, because it would send when the"
+                    + " local transaction commits, though " + scope.xid() + " may still roll back; use Treaty.send, or in a"
+                    + " block send from Treaty.afterCommit");
+            scope.lose("a transacted RabbitTemplate was refused", refusal);
+            throw refusal;
+        }
         String name = ClassUtils.getQualifiedMethodName(ClassUtils.getMethod(own.getClass(), "afterCommit"));
         if (PatternMatchUtils.simpleMatch(LIBRARIES, name) || PatternMatchUtils.simpleMatch(allowedEarly, name)) {
             return own;

@@ -13,7 +13,7 @@ func wordsOf(text Text, backslashes bool) string {
 		TextSavepoint: "savepoint", TextRelease: "release", TextRollbackTo: "rollback_to", TextEscape: "escape"}[text.Kind]}
 	for word, holds := range map[string]bool{
 		"writes": text.Writes, "may_write": text.MayWrite, "changes_rows": text.ChangesRows,
-		"states_write": text.StatesWrite, "fetches": text.Fetches, "chains": text.Chains,
+		"states_write": text.StatesWrite, "fetches": text.Fetches, "chains": text.Chains, "locks_table": text.LocksTable,
 		"lock=rows": text.Lock == RowLock, "lock=key_share": text.Lock == KeyShare,
 		"cursor_lock=rows": text.CursorLock == RowLock, "cursor_lock=key_share": text.CursorLock == KeyShare,
 	} {

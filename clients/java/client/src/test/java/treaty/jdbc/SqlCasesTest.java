@@ -40,7 +40,8 @@ final class SqlCasesTest {
         var properties = Map.of("writes", text.writes(), "may_write", text.mayWrite(),
                 "changes_rows", text.changesRows(), "states_write", text.statesWrite(), "fetches", text.fetches(),
                 "chains", text.chains(), "lock=" + text.lock(), text.lock() != SqlText.Lock.NONE,
-                "cursor_lock=" + text.cursorLock(), text.cursorLock() != SqlText.Lock.NONE);
+                "cursor_lock=" + text.cursorLock(), text.cursorLock() != SqlText.Lock.NONE,
+                "locks_table", text.locksTable());
         properties.forEach((word, holds) -> {
             if (holds && text.kind() != SqlText.Kind.ESCAPE) {
                 words.add(word.toLowerCase(Locale.ROOT));

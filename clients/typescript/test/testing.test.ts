@@ -90,8 +90,8 @@ void test('a mock may be a plain object', async (t) => {
 	assert.equal(hookPg(handMade), handMade);
 	for (const response of [{ ok: true }, { ok: false, status: 402, headers: new Headers() }, undefined]) {
 		const call = xidFetch(['http://stock.invalid'], () => Promise.resolve(response as Response));
-		for (const url of ['http://stock.invalid', 'http://other.invalid'])
-			assert.equal(await treaty.transaction('pay', () => call(url, { method: 'POST' })), response);
+		for (const [url, method] of Object.entries({ 'http://stock.invalid': 'POST', 'http://other.invalid': 'GET' }))
+			assert.equal(await treaty.transaction('pay', () => call(url, { method })), response);
 	}
 });
 

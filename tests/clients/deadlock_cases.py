@@ -7,6 +7,7 @@ the detector's protocol.
 import itertools
 import json
 import threading
+import uuid
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -85,6 +86,38 @@ def a_deadlocks_victim_is_repeated(s: Service, hook: str) -> None:
     attempts = [result for result in running.result()["results"] if isinstance(result, str)]
     same(([s.tc.outcome(xid) for xid in attempts], attempts[0]), (["Rollbacked", "Committed"], wait["waiter"]))
     same(s.world.sql[db](f"SELECT n FROM items WHERE id IN ('{first}', '{second}')"), before)
+
+
+@direct_case
+def a_cycle_through_lock_table_ends(s: Service, hook: str) -> None:
+    """Each attempt notes what it sees. The second must see the row that is committed while its last LOCK waits."""
+    first, second, other = "a" + uuid.uuid4().hex, "b" + uuid.uuid4().hex, s.tc.begin()
+    shop = s.world.sql["postgresql"]
+    shop(f"CREATE TABLE {first} (id int PRIMARY KEY); CREATE TABLE {second} (n int PRIMARY KEY, name text)")
+    shop(f"GRANT ALL ON {first}, {second} TO PUBLIC")
+    statements = (
+        "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ",
+        r"SET LOCAL application_name = E'it''s \\ me'",
+        f"LOCK TABLE {second} IN EXCLUSIVE MODE",
+        f"LOCK TABLE {first} IN EXCLUSIVE MODE",
+        f"INSERT INTO {second} SELECT count(*), current_setting('application_name') FROM {first}",
+    )
+    waiters = f"SELECT 1 FROM pg_locks WHERE relation = '{first}'::regclass AND NOT granted"
+    with ThreadPoolExecutor(1) as pool:
+        with local_transaction(s, hook, other) as caller:
+            caller(f"LOCK TABLE {first} IN EXCLUSIVE MODE")
+            running = pool.submit(run, s, block(sql(hook, "commit", *statements), attempts=3))
+            (wait,) = until("the block waits", lambda: blocked_by(s, other))
+            with local_transaction(s, hook, other) as callee:
+                callee(f"LOCK TABLE {second} IN EXCLUSIVE MODE")  # returns once the first attempt has rolled back
+            caller("SELECT treaty_at.join('', true); SET LOCAL treaty.strict = off")
+            s.tc.decide(other, "rollback")
+            until("the second attempt waits", lambda: shop(waiters))
+            caller(f"INSERT INTO {first} VALUES (1); COMMIT")
+    same(running.result()["error"], None)
+    attempts = [result for result in running.result()["results"] if isinstance(result, str)]
+    same(([s.tc.outcome(xid) for xid in attempts], attempts[0]), (["Rollbacked", "Committed"], wait["waiter"]))
+    same(shop(f"SELECT n, name = 'it''s ' || chr(92) || ' me' FROM {second}"), shop("SELECT 1, true"))
 
 
 @also_direct

@@ -125,6 +125,14 @@ function markOutside({ outsideOf: xid }: Issued): string {
 	return 'SET LOCAL treaty.strict = off' + (xid ? `; SET LOCAL treaty.outside_of = '${xid}'` : '');
 }
 
+/** Shows the xid to the deadlock detector without taking the snapshot; see capture/03_detector.sql. */
+async function nameLocker(wire: Wire, xid: string): Promise<void> {
+	const prefix = 'treaty lock ';
+	const name = (await wire.query('SHOW application_name')) ?? '';
+	const saves = `; SET LOCAL treaty.application_name = E'${name.replace(/['\\]/g, '$&$&')}'`;
+	await wire.query(`SET LOCAL application_name = '${prefix}${xid.slice(-51)}'${name.startsWith(prefix) ? '' : saves}`);
+}
+
 /** Tells whether a registration has failed because the transaction takes no more branches. */
 function isDecided(error: unknown): boolean {
 	return error instanceof TreatyError && !isConflict(error) && [404, 409, 410].includes(error.httpStatus ?? 0);
@@ -337,6 +345,8 @@ export class DirectSession {
 		if (!local || xid === undefined || !enters) {
 			// A ROLLBACK TO may undo the mark, and the end of the transaction does.
 			if (local?.xid === undefined && !enters && text.kind !== 'passive') this.#local = undefined;
+			if (text.locksTable && xid !== undefined && !local?.joined && this.wire.status === 'open')
+				await nameLocker(this.wire, xid);
 			const tag = await call.send();
 			if (text.kind === 'rollback' && tag !== undefined) await this.#endLocal('rolled_back');
 			return;

@@ -408,6 +408,9 @@ class Session:
                 or kind is Kind.SAVEPOINT
                 and link.in_transaction()
             )
+            if text.locks_table and binding.xid and not joins and link.in_transaction():
+                if not (self._local and self._local.xid):
+                    await link.name_locker(binding.xid)
             is_hooked = joins and await self._enter(binding, text, wraps)
             must_wait = joins and binding.xid and not is_hooked
             lock = self._lock_to_wait_for(text) if must_wait else Lock.NONE

@@ -421,6 +421,33 @@ static struct bytes trim_fraction(struct bytes text, struct bytes *rest)
 	return text;
 }
 
+/*
+ * Reads PostgreSQL's money in the form -$1,234.50. The forms of other locales are not read,
+ * because a point may separate thousands there.
+ */
+static bool parse_dollars(struct bytes text, struct significand *out)
+{
+	uint8_t plain[32];
+	size_t n = 0;
+
+	if (take_char(&text, '-'))
+		plain[n++] = '-';
+	if (!take_char(&text, '$') || text.len < 4 ||
+	    text.len >= sizeof plain || text.data[text.len - 3] != '.')
+		return false;
+	for (size_t i = 0; i < text.len; i++)
+		if (text.data[i] != ',')
+			plain[n++] = text.data[i];
+	return parse_number((struct bytes){ plain, n }, out);
+}
+
+static bool is_same_number(const struct significand *a,
+			   const struct significand *b)
+{
+	return a->negative == b->negative && a->point == b->point &&
+	       a->n == b->n && memcmp(a->digits, b->digits, (size_t)a->n) == 0;
+}
+
 bool typed_is_stored(const struct column *c, struct value typed,
 		     struct value stored)
 {
@@ -431,15 +458,17 @@ bool typed_is_stored(const struct column *c, struct value typed,
 		return typed.type == stored.type;
 	if (bytes_equal(typed.data, stored.data))
 		return true;
+	if (bytes_equal(c->type, BYTES("money")))
+		return parse_number(typed.data, &a) &&
+		       (parse_number(stored.data, &b) ||
+			parse_dollars(stored.data, &b)) &&
+		       is_same_number(&a, &b);
 	switch (stored.type) {
 	case VALUE_INT:
 	case VALUE_NUMBER:
 	case VALUE_FLOAT:
 		return parse_number(typed.data, &a) &&
-		       parse_number(stored.data, &b) &&
-		       a.negative == b.negative && a.point == b.point &&
-		       a.n == b.n &&
-		       memcmp(a.digits, b.digits, (size_t)a.n) == 0;
+		       parse_number(stored.data, &b) && is_same_number(&a, &b);
 	case VALUE_TIME:
 	case VALUE_TIMESTAMP:
 	case VALUE_TIMESTAMPTZ:

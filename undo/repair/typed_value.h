@@ -42,7 +42,7 @@ enum typed_verdict typed_judge(enum dialect dialect, const struct column *c,
 			       struct value typed);
 
 /* Whether `stored` is `typed`, apart from spelling that carries no information: 7.5 and 7.50,
- * the padding of char(n), the layout of JSON. */
+ * 12.34 and $12.34, the padding of char(n), the layout of JSON. */
 bool typed_is_stored(const struct column *c, struct value typed,
 		     struct value stored);
 

@@ -169,10 +169,12 @@ export async function changeAccess(world, web, page, people) {
 	await page.locator('dialog').waitFor({ state: 'detached' });
 	assert.deepEqual((await world.api('applications/till/keys')).keys, []);
 
+	await world.api('users', { name: 'forgetful', role: 'viewer' });
+	await world.api('users/forgetful', { reset_password: true, reason: 'lost it' });
 	await web.go(page, '/audit', 'tbody tr', 'audit-changes-en');
 	for (const [entry, shown] of [
 		['on call', /Role: viewer → admin/], ['the till is sold', /without a key: allowed/], ['Create token', /Scopes: read/],
-		['Denied request', /viewer1.*Permission denied/s],
+		['Denied request', /viewer1.*Permission denied/s], ['lost it', /Password reset: yes/i],
 	])
 		assert.match(await page.locator('tbody tr', { hasText: entry }).first().innerText(), shown);
 	await web.go(viewer, '/audit', 'tbody tr', 'audit-changes-zh');

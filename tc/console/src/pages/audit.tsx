@@ -68,7 +68,7 @@ function Changed({ change }: { change: Json | undefined }) {
 					{after && <strong>{valueOf(name, after[name])}</strong>}
 				</li>
 			))}
-			{['subscriber', 'key_id', 'unsigned'].filter((name) => rest[name]).map((name) => (
+			{['subscriber', 'key_id', 'unsigned', 'password_reset'].filter((name) => rest[name]).map((name) => (
 				<li>{label(name)}: {valueOf(name, rest[name])}</li>
 			))}
 			{hasKey(`problem.${rest.problem as string}`) && <li>{word('problem', rest.problem as string)}</li>}

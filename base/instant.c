@@ -1,5 +1,8 @@
 #include "base/instant.h"
 
+#include "base/bytes.h"
+#include "base/decimal.h"
+
 #define DAY_MS 86400000u
 
 struct date {
@@ -139,5 +142,73 @@ bool instant_read(struct bytes text, uint64_t *wall_ms)
 		days += days_in(year, m);
 	ms += (((days * 24 + hour) * 60 + minute) * 60 + second) * 1000;
 	*wall_ms = ms > 0 ? (uint64_t)ms : 0;
+	return true;
+}
+
+/* Returns the unit's milliseconds, or 0. */
+static uint64_t take_unit(struct bytes *text)
+{
+	/* A name comes before its prefixes. */
+	static const struct {
+		const char *name;
+		uint64_t ms;
+	} units[] = { { "ms", 1 },         { "s", 1000 },     { "min", 60000 },
+		      { "m", 60000 },      { "h", 3600000 },  { "d", 86400000 },
+		      { "毫秒", 1 },       { "秒", 1000 },    { "分钟", 60000 },
+		      { "小时", 3600000 }, { "天", 86400000 } };
+
+	for (size_t i = 0; i < ARRAY_LEN(units); i++) {
+		if (!bytes_starts(*text, units[i].name))
+			continue;
+		*text = bytes_from(*text, strlen(units[i].name));
+		return units[i].ms;
+	}
+	return 0;
+}
+
+static struct bytes take_digit_run(struct bytes *text)
+{
+	struct bytes digits = { text->data, 0 };
+
+	while (digits.len < text->len && ascii_is_digit(text->data[digits.len]))
+		digits.len++;
+	if (digits.len > 0)
+		*text = bytes_from(*text, digits.len);
+	return digits;
+}
+
+bool duration_read(struct bytes text, uint64_t max_ms, uint64_t *ms)
+{
+	uint64_t sum = 0, last_unit = UINT64_MAX;
+
+	do {
+		const struct bytes whole = take_digit_run(&text);
+		uint64_t n, unit, fraction = 0, scale = 1;
+
+		if (bytes_starts(text, ".")) {
+			struct bytes places;
+
+			text = bytes_from(text, 1);
+			places = take_digit_run(&text);
+			if (places.len > 3 ||
+			    !decimal_read(places, 999, &fraction))
+				return false;
+			for (size_t i = 0; i < places.len; i++)
+				scale *= 10;
+		}
+		unit = take_unit(&text);
+		if (unit == 0 || unit >= last_unit ||
+		    !decimal_read(whole, (max_ms - sum) / unit, &n))
+			return false;
+		sum += n * unit;
+		fraction = fraction * unit / scale;
+		if (fraction > max_ms - sum)
+			return false;
+		sum += fraction;
+		last_unit = unit;
+		while (bytes_starts(text, " "))
+			text = bytes_from(text, 1);
+	} while (text.len > 0);
+	*ms = sum;
 	return true;
 }

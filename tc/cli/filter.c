@@ -140,7 +140,8 @@ static bool read_bound(struct time_bound *b, int days_back)
 		return true;
 	complain("--%s: \"%s\" is neither a time nor a duration; for "
 		 "example: 10s, 2h, 14:30, yesterday, 2026-03-01, "
-		 "\"2026-03-01 14:30\", 2026-03-01T14:30:00Z",
+		 "\"2026-03-01 14:30\", 2026-03-01T14:30:00Z; "
+		 "a zone needs a date, as in \"2026-03-01 14:30:00 UTC\"",
 		 b->name, b->text);
 	return false;
 }

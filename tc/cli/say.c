@@ -1,5 +1,6 @@
 #include "tc/cli/say.h"
 
+#include "base/instant.h"
 #include "base/utf8.h"
 
 #include <stdio.h>
@@ -65,25 +66,8 @@ void put_span(struct buf *out, uint64_t ms)
 
 bool parse_span(const char *text, uint64_t *ms)
 {
-	static const struct {
-		const char *name;
-		uint64_t ms;
-	} units[] = { { "ms", 1 },      { "s", 1000 },    { "m", 60000 },
-		      { "min", 60000 }, { "h", 3600000 }, { "d", 86400000 } };
-	size_t digits = strspn(text, "0123456789");
-
 	*ms = 0;
-	if (digits == 0 || digits > 11)
-		return false;
-	for (size_t i = 0; i < digits; i++)
-		*ms = *ms * 10 + (uint64_t)(text[i] - '0');
-	for (size_t i = 0; i < ARRAY_LEN(units); i++) {
-		if (strcmp(text + digits, units[i].name) != 0)
-			continue;
-		*ms *= units[i].ms;
-		return *ms <= 365 * units[ARRAY_LEN(units) - 1].ms;
-	}
-	return false;
+	return duration_read(bytes_of(text), UINT64_C(365) * 86400000, ms);
 }
 
 /* East Asian wide and emoji take two columns, combining marks none. */

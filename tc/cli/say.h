@@ -13,7 +13,7 @@ void complain(const char *fmt, ...) PRINTF_LIKE(1, 2);
 void put_safe(struct buf *out, struct bytes text);
 /* 850 -> "850ms", 192000 -> "3m12s", "2h05m", "3d04h". */
 void put_span(struct buf *out, uint64_t ms);
-/* The other way round: "500ms", "30s", "5m", "2h", "1d", at most a year. */
+/* The other way round: "500ms", "30s", "3m12s", "2h", "1d", at most a year. */
 bool parse_span(const char *text, uint64_t *ms);
 /* How many columns a terminal takes for it. */
 size_t text_width(struct bytes text);

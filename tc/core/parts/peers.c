@@ -1,5 +1,6 @@
 #include "tc/core/parts/peers.h"
 
+#include "base/bytes.h"
 #include "base/hash.h"
 #include "base/url.h"
 
@@ -106,9 +107,25 @@ bool peers_know(const struct peers *ps, struct bytes resource)
 	return r && !(list_empty(&r->links) && list_empty(&r->lanes));
 }
 
+/* "DATABASE RESOURCE", as copied from a cell of the console. */
+static bool names_database_and_id(const struct gtx_filter *f,
+				  const struct resource *r)
+{
+	const struct bytes database = bytes_of(r->database);
+	struct gtx_filter id = { .exact_resource = f->exact_resource };
+
+	if (f->verbatim || database.len == 0 ||
+	    !bytes_has_prefix(f->resource, database))
+		return false;
+	id.resource = bytes_from(f->resource, database.len);
+	while (id.resource.len > 0 && id.resource.data[0] <= ' ')
+		id.resource = bytes_from(id.resource, 1);
+	return match_resource(&id, r->name);
+}
+
 bool resource_matches(const struct gtx_filter *f, const struct resource *r)
 {
-	return match_resource(f, r->name) ||
+	return match_resource(f, r->name) || names_database_and_id(f, r) ||
 	       match_resource(f, bytes_of(r->database));
 }
 

@@ -60,31 +60,7 @@ const char *query_take_none(void *ctx, struct target_param param)
 
 bool query_span(struct bytes text, uint64_t *ms)
 {
-	static const struct {
-		const char *unit;
-		uint64_t ms;
-	} units[] = { { "ms", 1 },
-		      { "s", 1000 },
-		      { "m", 60000 },
-		      { "h", 3600000 },
-		      { "d", 86400000 } };
-	struct bytes unit = text;
-	uint64_t n;
-
-	while (unit.len > 0 && unit.data[0] >= '0' && unit.data[0] <= '9') {
-		unit.data++;
-		unit.len--;
-	}
-	text.len -= unit.len;
-	for (size_t i = 0; i < ARRAY_LEN(units); i++) {
-		if (!bytes_equal(unit, bytes_of(units[i].unit)))
-			continue;
-		if (!http_number(text, UINT64_MAX / units[i].ms / 2, &n))
-			return false;
-		*ms = n * units[i].ms;
-		return true;
-	}
-	return false;
+	return duration_read(text, UINT64_MAX / 2, ms);
 }
 
 uint64_t query_now(const struct http_api *api, struct http_call *call)

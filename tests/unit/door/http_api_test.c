@@ -260,6 +260,28 @@ static void test_filters_reach_the_core(void **state)
 	assert_int_equal(world.filter.limit, 51);
 }
 
+static void test_a_shown_age_is_a_filter(void **state)
+{
+	static const struct {
+		const char *target;
+		uint64_t ms;
+	} ages[] = {
+		{ "/api/v1/transactions?min_age=2m16s", 136000 },
+		{ "/api/v1/transactions?min_age=4m%2046s", 286000 },
+		{ "/api/v1/transactions?min_age=3d04h", 273600000 },
+		{ "/api/v1/transactions?min_age=1.05s", 1050 },
+		{ "/api/v1/transactions?min_age=3.5ms", 3 },
+		{ "/api/v1/transactions?min_age=1%E5%A4%A9%202%E7%A7%92",
+		  86402000 },
+	};
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(ages); i++) {
+		expect_get(ages[i].target, 200, "transactions");
+		assert_int_equal(world.filter.age_ms_min, ages[i].ms);
+	}
+}
+
 static void test_more_filters_reach_the_core(void **state)
 {
 	(void)state;
@@ -300,6 +322,11 @@ static void test_a_wrong_parameter_is_named(void **state)
 		{ "hung", "hung" },
 		{ "min_age=5", "min_age" },
 		{ "min_age=m", "min_age" },
+		{ "min_age=", "min_age" },
+		{ "min_age=2m16", "min_age" },
+		{ "min_age=5m5m", "min_age" },
+		{ "min_age=1.s", "min_age" },
+		{ "min_age=1month", "min_age" },
 		{ "min_age=99999999999999999999d", "min_age" },
 		{ "after=x", "after" },
 		{ "after=9223372036854775808", "after" },
@@ -1023,6 +1050,7 @@ int main(void)
 		cmocka_unit_test_setup(test_pages_join_without_gap_or_overlap,
 				       setup),
 		cmocka_unit_test_setup(test_filters_reach_the_core, setup),
+		cmocka_unit_test_setup(test_a_shown_age_is_a_filter, setup),
 		cmocka_unit_test_setup(test_more_filters_reach_the_core, setup),
 		cmocka_unit_test_setup(test_a_wrong_parameter_is_named, setup),
 		cmocka_unit_test_setup(

@@ -36,7 +36,8 @@ struct page {
 	const struct question *question;
 	struct buf text; /* the key at hand */
 	struct buf folded,
-		wanted; /* that key and the filter's, by fold_key() */
+		wanted;     /* that key and the filter's, by fold_key() */
+	struct buf unnamed; /* .wanted without column names */
 	size_t given, seen;
 	uint64_t gtx, branch; /* looked at last */
 	const struct door_port *port;
@@ -126,6 +127,25 @@ static void fold_key(struct buf *out, struct bytes text)
 			buf_put_u8(out, ascii_lower(text.data[i]));
 }
 
+/* A report names the row t(1,2) as t(a=1,b=2). */
+static void drop_column_names(struct buf *out, struct bytes folded)
+{
+	size_t value_at = 0; /* in `out`, while a name may still follow */
+
+	for (size_t i = 0; i < folded.len; i++) {
+		const uint8_t c = folded.data[i];
+
+		if (c == '=' && value_at > 0) {
+			out->len = value_at;
+			value_at = 0;
+			continue;
+		}
+		buf_put_u8(out, c);
+		if (c == ',' || (c == '(' && !memchr(folded.data, '(', i)))
+			value_at = out->len;
+	}
+}
+
 static bool each_lock(void *ctx, struct lock_view lock)
 {
 	struct page *page = ctx;
@@ -144,9 +164,12 @@ static bool each_lock(void *ctx, struct lock_view lock)
 	if (page->wanted.len > 0)
 		fold_key(&page->folded, buf_bytes(&page->text));
 	if (buf_error(&page->text) != OK || buf_error(&page->folded) != OK ||
-	    buf_error(&page->wanted) != OK)
+	    buf_error(&page->wanted) != OK || buf_error(&page->unnamed) != OK)
 		page->json->out->error = E_NOMEM;
-	if (!query_contains(buf_bytes(&page->folded), buf_bytes(&page->wanted)))
+	if (!query_contains(buf_bytes(&page->folded),
+			    buf_bytes(&page->wanted)) &&
+	    !query_contains(buf_bytes(&page->folded),
+			    buf_bytes(&page->unnamed)))
 		return true;
 	put_lock(page, &lock);
 	page->given++;
@@ -191,7 +214,9 @@ enum http_verdict http_locks(const struct http_api *api, struct http_call *call,
 	buf_init(&page.text, &call->arena->as_mem);
 	buf_init(&page.folded, &call->arena->as_mem);
 	buf_init(&page.wanted, &call->arena->as_mem);
+	buf_init(&page.unnamed, &call->arena->as_mem);
 	fold_key(&page.wanted, q.key);
+	drop_column_names(&page.unnamed, buf_bytes(&page.wanted));
 	json_object(&j, NULL);
 	json_array(&j, "locks");
 	(void)core_locks(port->core(port->ctx), &q.filter,

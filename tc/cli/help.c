@@ -265,8 +265,9 @@ static const struct {
 	  "of --dry-run before you do any work by hand: it may be done already, or later.\n"
 	  "An XA branch stays prepared and keeps its locks in the database, until an agent\n"
 	  "or the statement that the preview shows ends it.\n"
-	  "Rows under capture stay locked until an agent applies the decision, or until\n"
-	  "`treaty at resolve` ends them.\n"
+	  "Rows under capture stay locked until an agent applies the decision. If one is\n"
+	  "dirty, they stay changed and locked until `treaty at resolve` ends them, so use\n"
+	  "`treaty tx resolve` instead.\n"
 	  "\n"
 	  "  -b, --branch BRANCH  only this branch\n" ORDER_HELP MANY_HELP },
 	{ "tx delete",
@@ -279,7 +280,8 @@ static const struct {
 	  "\n" ORDER_HELP MANY_HELP "\n"
 	  "The participants keep whatever they hold. Rows under capture and prepared XA\n"
 	  "branches still follow the decision when an agent finds them, so do not redo or\n"
-	  "undo their work by hand.\n" },
+	  "undo their work by hand. If a captured row is dirty, the rows in its database\n"
+	  "stay changed and locked, so use `treaty tx resolve` instead.\n" },
 	{ "tx resolve",
 	  "usage: treaty tx resolve XID BRANCH RESOLUTION [OPTION …]\n"
 	  "       treaty tx resolve --all-matching --incident ID RESOLUTION [OPTION …]\n"
@@ -558,7 +560,8 @@ static const struct {
 	  "  -q, --quiet         print only xids, one per line\n"
 	  "\n"
 	  "TEXT may also be part of a key, name or application. If nothing matches, the\n"
-	  "command says how far back the archive reaches.\n" },
+	  "command says how far back the archive reaches. The table also lists the holders\n"
+	  "of locks whose key contains TEXT; with --quiet or --json, use `treaty lock list`.\n" },
 	{ "export transactions",
 	  "usage: treaty export transactions [OPTION …]\n"
 	  "\n"

@@ -89,6 +89,7 @@ static void warn_of_presumed_abort(struct warnings *w)
 
 enum leftover {
 	LEFT_CAPTURED,
+	LEFT_CAPTURED_HUNG,
 	LEFT_AT_COMMIT,
 	LEFT_AT_ROLLBACK,
 	LEFT_HEURISTIC,
@@ -100,6 +101,8 @@ enum leftover {
 static const char *const leftover_warnings[LEFTOVERS] = {
 	[LEFT_CAPTURED] =
 		"do not redo or undo the work of a captured branch by hand: an agent still applies the decision to its rows",
+	[LEFT_CAPTURED_HUNG] =
+		"a captured branch has dirty rows or has failed, so the transaction's rows in that database stay changed and locked, as orphans: resolve the branch instead (\"treaty tx resolve\"), or remove the cause and retry it; in other databases an agent applies the decision",
 	[LEFT_AT_COMMIT] =
 		"do not redo the work of an AT branch: its changes are already committed in its database",
 	[LEFT_AT_ROLLBACK] =
@@ -111,6 +114,16 @@ static const char *const leftover_warnings[LEFTOVERS] = {
 	[LEFT_CALL] =
 		"a participant is not called again, but an unanswered attempt may have taken effect: check its data before you do its work by hand",
 };
+
+/* An agent ends all of a transaction's rows in a database together, or none. */
+static bool has_hung_captured_branch(const struct gtx *g)
+{
+	LIST_EACH(node, &g->branches)
+		if (branch_is_captured(branch_at(node)) &&
+		    branch_hung(branch_at(node)->status))
+			return true;
+	return false;
+}
 
 static enum leftover leftover_of(const struct branch *b)
 {
@@ -166,6 +179,10 @@ static void warn_of_forced_end(struct warnings *w, const struct request *rq,
 	if (recovered && rq->branch && g->n_open > 1)
 		warn(w,
 		     BYTES("no agent ends a prepared branch while the rest of its transaction is paused or needs an operator"));
+	if (left[LEFT_CAPTURED] && has_hung_captured_branch(g)) {
+		left[LEFT_CAPTURED] = false;
+		left[LEFT_CAPTURED_HUNG] = true;
+	}
 	for (int i = 0; i < LEFTOVERS; i++)
 		if (left[i])
 			warn(w, bytes_of(leftover_warnings[i]));

@@ -139,9 +139,12 @@ def test_each_action_does_what_it_reports(w):
     act(w, "tx", "rollback", half_paused)
     older = w.tc.api("transactions/" + half_paused)["branches"][0]["id"]
     says(act(w, "tx", "stop", half_paused, "--branch", older), "may still follow the decision")
-    says(w.tc.good("tx", "give-up", clean, "--dry-run"), "stay locked until an agent")
+    says(w.tc.good("tx", "give-up", clean, "--dry-run"), "stay locked until an agent", "still applies the decision")
     act(w, "tx", "give-up", clean)
     for command, (xid, _) in dirty.items():
+        preview = w.tc.good("tx", command, xid, "--dry-run")
+        says(preview, "stay changed and locked", "treaty tx resolve")
+        check("no rollback is promised", "still applies the decision" not in preview, preview)
         says(act(w, "tx", command, xid), "stay locked until an agent")
     check_equal("a force-completed row", state(db, 12), (70, "locked"))
 

@@ -191,6 +191,7 @@ const RULES: Rule[] = [
 	[/^the same holds for (\d+) more XA branches/, (n) => `另有 ${n} 个 XA 分支同样如此，详见 treaty tx show`],
 	[/^no agent ends a prepared branch while the rest/, '事务的其余部分暂停或待人工处理期间，客户端不会结束已准备的分支'],
 	[/^do not redo or undo the work of a captured branch/, '切勿手工补做或撤销捕获分支的变更：客户端仍会对其数据行执行决议'],
+	[/^a captured branch has dirty rows or has failed/, '有捕获分支存在脏数据行或已失败，该事务在其数据库中的行将保持已修改状态并继续被锁定，成为孤立的行：请改为处理该分支（treaty tx resolve），或排除原因后重试；其他数据库中的行由客户端按决议处理'],
 	[/^do not redo the work of an AT branch/, '切勿手工补做 AT 分支：其变更已在数据库中提交'],
 	[/^an AT branch keeps its changes unless/, 'AT 分支的变更会保留，除非未收到响应的尝试已将其撤销：仅当 treaty tx show XID --undo DSN 显示变更仍在时才可手工撤销'],
 	[/^an XA branch with a heuristic outcome has already ended/, '出现启发式结果的 XA 分支已在数据库中结束：修正之前请先核对数据'],

@@ -18,8 +18,10 @@ import { folderOf, freePort, stop, until, World } from './world.mjs';
 const [out, treatyd, proxy, cli, shots, servers] = process.argv.slice(2).map((p) => resolve(p));
 const PASSWORD = 'seven green umbrellas';
 const WORDS = {
-	en: { update: /UPDATE \S*accounts · 2 rows/, insert: /INSERT \S*ledger · 1 row/, kept: 'kept', unknown: /^Unknown/ },
-	zh: { update: /UPDATE \S*accounts · 2 行/, insert: /INSERT \S*ledger · 1 行/, kept: '保留', unknown: /^未知/ },
+	en: { update: /UPDATE \S*accounts · 2 rows/, insert: /INSERT \S*ledger · 1 row/, kept: 'kept', unknown: /^Unknown/,
+		force: 'Force complete', orphans: 'stay changed and locked, as orphans' },
+	zh: { update: /UPDATE \S*accounts · 2 行/, insert: /INSERT \S*ledger · 1 行/, kept: '保留', unknown: /^未知/,
+		force: '强制结束', orphans: '继续被锁定，成为' },
 };
 const LATER = '2030-01-03 09:30:00';
 const run = promisify(execFile);
@@ -71,7 +73,7 @@ async function charge(key, more = '') {
 
 /* Another writer adds 5, so the rollback finds dirty rows. */
 async function failRollback(xid, more = '') {
-	await sql(direct, `UPDATE accounts SET balance = balance + 5, version = version + 1, updated_at = '${LATER}' ${more}`);
+	await sql(direct, 'SET treaty.bypass = on', `UPDATE accounts SET balance = balance + 5, version = version + 1, updated_at = '${LATER}' ${more}`);
 	await world.api(`transactions/${xid}/rollback`, {});
 	await until('the dirty rows', async () => (await world.api(`transactions/${xid}`)).hung);
 }
@@ -108,6 +110,26 @@ async function seeLockHolder(page, lang, holder) {
 	assert.ok((await text(page, 'section:has(#held) tbody tr')).includes(direct.host));
 }
 
+/* A dirty row's heading and a Resource cell find their lock. */
+async function pasteShownText(page, xid) {
+	const treaty = async (...words) => (await run(cli, ['--data-dir', world.data, ...words])).stdout;
+	await web.go(page, `/transactions/${xid}`, '.dirty-row h4');
+	const heading = await text(page, '.dirty-row h4:has-text("id = 2")');
+	await page.locator('form.search input').fill(heading);
+	await page.keyboard.press('Enter');
+	await page.locator('section:has(#held) tbody').waitFor();
+	assert.match(await text(page, 'section:has(#held) tbody'), /^[^(]*accounts\(2\)[^(]*$/);
+	const cell = await text(page, 'section:has(#held) td.wrap:has(small.mono) >> nth=-1');
+	for (const resource of [cell, cell.replace('\n', ' ')])
+		assert.ok((await treaty('lock', 'list', '--key', heading, '--resource', resource)).includes(xid), resource);
+	assert.ok(!(await treaty('lock', 'list', '--resource', `${cell}x`)).includes(xid));
+	assert.match(await treaty('find', heading), new RegExp(`^${xid} .* lock \\S*accounts\\(2\\)$`, 'm'));
+	await assert.rejects(treaty('find', heading.replace('2', '22')), { code: 3 });
+	await assert.rejects(treaty('find', '--quiet', 'accounts(2)'), { code: 3 });
+	assert.ok(!(await treaty('tx', 'list', '--min-age', '59m 16s')).includes(xid));
+	await assert.rejects(treaty('tx', 'list', '--since', '15:25:54 UTC'), { code: 2, stderr: /a zone needs a date/ });
+}
+
 async function repairInConsole(page, lang, xid) {
 	await web.go(page, `/transactions/${xid}`, '.trouble');
 	await page.locator('.trouble .next button').click();
@@ -115,15 +137,15 @@ async function repairInConsole(page, lang, xid) {
 	assert.ok(lastChoice.y + lastChoice.height < (await page.locator('dialog .foot').boundingBox()).y, 'a choice is out of sight');
 	await page.locator('dialog .choice input').first().check();
 	await page.locator('.revert-columns').waitFor();
-	assert.deepEqual(await page.locator('.revert-columns label:has(:checked)').allInnerTexts(), ['balance', 'version']);
+	assert.deepEqual(await page.locator('.revert-columns label:has(:checked)').allInnerTexts(), ['balance', 'version', 'note']);
 	await page.getByRole('checkbox', { name: 'version' }).uncheck();
 	await page.locator('dialog textarea').fill('refund');
 	await page.locator('dialog button[type=submit]:enabled').waitFor();
 	assert.deepEqual(await page.locator('dialog .dirty-row', { hasText: 'id = 1' }).locator('td:last-child').allInnerTexts(),
-		['1005.00 +60.00', ...['3', 'charged', LATER].map((value) => `${value} ${WORDS[lang].kept}`)]);
+		['1005.00 +60.00', `3 ${WORDS[lang].kept}`, 'open ', `${LATER} ${WORDS[lang].kept}`]);
 	await show(page, `repair-${lang}`);
 	await page.locator('dialog button[type=submit]').click();
-	await expectRepaired(xid, 3, 'charged');
+	await expectRepaired(xid, 3, 'open');
 }
 
 async function repairByCli() {
@@ -154,12 +176,32 @@ async function repairByCli() {
 	}
 }
 
+/* Money is read back as -1234.50, and under capture as -$1,234.50. */
+async function typeMoney() {
+	const xid = await charge('money');
+	await failRollback(xid);
+	const resolveTo = async (fee) => {
+		const [branch] = (await world.api(`transactions/${xid}`)).branches;
+		const rows = branch.detail.rows.map(({ table, key }) => ({ table, key, choice: 'values', values: { fee } }));
+		await world.api(`transactions/${xid}/branches/${branch.id}/resolve`, { resolution: 'values', values: { rows }, reason: 'fee' });
+	};
+	await resolveTo('12.345');
+	await until('the refusal', async () => {
+		const { hung, branches } = await world.api(`transactions/${xid}`);
+		return hung && /would store .*12.35/.test(branches[0].last_error);
+	});
+	await resolveTo('-1234.5');
+	await until('the rollback', async () => (await world.api(`transactions/${xid}`)).finished);
+	assert.equal(await sql(direct, 'SELECT DISTINCT fee::numeric FROM accounts'), '-1234.50');
+}
+
 /* Under capture, a job outside Treaty waits in the database. Then the only agent stops. */
 async function seeWaitersUnderCapture(pages) {
 	await run(cli, ['at', 'install', direct.href]);
 	const repairs = new Repairs(world, web, sql.bind(null, direct, 'SET treaty.bypass = on'), sql.bind(null, proxied));
 	await repairs.keepOnPhone(pages.get('en'), 'capture');
 	await repairs.deletedRow(pages.get('en'));
+	await typeMoney();
 	const holder = await begin('forgotten');
 	await sql(proxied, `SET treaty_xid = '${holder}'`, 'UPDATE accounts SET balance = 0 WHERE id = 1');
 	const job = sql(direct, 'SET application_name = cron', "SET treaty.lock_wait = '5min'", 'UPDATE accounts SET balance = 1 WHERE id = 1');
@@ -197,6 +239,13 @@ async function seeWaitersUnderCapture(pages) {
 		assert.equal(await english.locator(`${locks} button`, { hasText: 'Release' }).count(), 0);
 		assert.equal(await english.getByText('cannot be released here').count(), 1);
 	}
+	for (const [lang, page] of pages) {
+		await web.go(page, `/transactions/${dirty}`, '.trouble');
+		await page.locator('button', { hasText: WORDS[lang].force }).first().dispatchEvent('click');
+		await page.locator('dialog .plan', { hasText: WORDS[lang].orphans }).waitFor();
+		await show(page, `force-dirty-${lang}`);
+		await page.keyboard.press('Escape');
+	}
 	await world.api(`transactions/${dirty}/give-up`, { reason: 'test' });
 	await english.locator('.orphaned', { hasText: 'Not undone' }).waitFor();
 	await show(english, 'orphaned-en');
@@ -226,6 +275,7 @@ try {
 	await world.api('users', { name: 'ann', role: 'operator', password: PASSWORD });
 	await startDatabaseAndProxy();
 	await repairByCli();
+	await typeMoney();
 	web = new Browser(world.base, folderOf(shots));
 	await web.launch(out);
 	const pages = new Map();
@@ -240,6 +290,7 @@ try {
 		await show(page, `statements-${lang}`);
 		await seeLockHolder(page, lang, xid);
 		await failRollback(xid);
+		await pasteShownText(page, xid);
 		await repairInConsole(page, lang, xid);
 		await seeStatements(page, lang, xid);
 		await web.picture(page, `proxy-archived-${lang}`);

@@ -23,13 +23,21 @@ function written(difference: Difference, ...clicked: string[]): unknown[] | unde
 	return document?.rows.map((row) => row.values);
 }
 
-test('numeric columns are proposed, and only selected columns are written', () => {
+test('every proposed column is selected at first, and only selected columns are written', () => {
 	const numeric = { balance: '137', version: '2' };
 	const difference = differenceOf({ back: { ...numeric, note: null }, back_numeric: numeric });
-	assert.deepEqual(written(difference), [numeric]);
-	assert.deepEqual(written(difference, 'version', 'note'), [{ balance: '137', note: null }]);
-	assert.equal(written(difference, 'balance', 'version'), undefined);
+	assert.deepEqual(written(difference), [{ ...numeric, note: null }]);
+	assert.deepEqual(written(difference, 'version'), [{ balance: '137', note: null }]);
+	assert.equal(written(difference, 'balance', 'version', 'note'), undefined);
 	assert.deepEqual(written(differenceOf({ back: numeric }), 'version'), [{ balance: '137' }]);
+});
+
+test('a text is restored where only the branch wrote it, and kept where it was written again', () => {
+	const difference = differenceOf(
+		{ back: { balance: '1', note: 'open' }, back_numeric: { balance: '1' } },
+		{ back: { balance: '5' } },
+	);
+	assert.deepEqual(written(difference), [{ balance: '1', note: 'open' }, { balance: '5' }]);
 });
 
 test('a column that one row cannot compute blocks the revert until it is deselected', () => {

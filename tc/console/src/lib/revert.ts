@@ -14,25 +14,25 @@ export interface RevertColumn {
 	table: string;
 	name: string;
 	selected: boolean;
-	computable: boolean; /* in every dirty row where the branch changed it */
+	computable: boolean; /* no dirty row lacks a value that it needs */
 }
 
 const columnId = (table: string, name: string): string => JSON.stringify([table, name]);
 const proposedValues = (row: DirtyRow): [string, Json][] => Object.entries(row.back ?? row.back_numeric ?? {});
 
-/* The columns to choose from. The numeric ones are selected at first. */
+/* The columns to choose from. All are selected at first, as by `tx resolve --give-back`. */
 export function revertColumns({ rows }: Difference, picks: Picks = {}): RevertColumn[] {
 	const columns = new Map<string, RevertColumn>();
 	const failed = new Set<string>();
 	for (const row of rows) {
 		const values = new Map(proposedValues(row));
-		const numeric = new Set(Object.keys(row.back_numeric ?? row.back ?? {}));
 		for (const { name, before, after } of row.columns ?? []) {
 			if (writeJson(before ?? null) === writeJson(after ?? null)) continue;
 			const id = columnId(row.table, name);
-			if (!values.has(name) || values.get(name) === false) failed.add(id);
+			// `back` omits a non-numeric column that was written again: this row keeps it.
+			if (!row.back && (!values.has(name) || values.get(name) === false)) failed.add(id);
 			if (!values.has(name)) continue;
-			const selected = picks[id] ?? (numeric.has(name) || !!columns.get(id)?.selected);
+			const selected = picks[id] ?? true;
 			columns.set(id, { id, table: row.table, name, selected, computable: true });
 		}
 	}

@@ -12,7 +12,7 @@ import { PeriodFilter } from './period';
 import { ExportLinks, NoResults, ShortReach } from './results';
 
 const ACTIONS = [
-	'commit', 'rollback', 'cancel', 'report', 'retry', 'replay', 'resolve', 'stop', 'resume', 'give_up',
+	'commit', 'rollback', 'cancel', 'report', 'retry', 'replay', 'resolve', 'resolve_result', 'stop', 'resume', 'give_up',
 	'delete', 'release', 'job_cancel', 'saga_forward', 'saga_compensate', 'saga_skip', 'saga_complete', 'saga_refuse',
 	'hold_release', 'machine_put', 'machine_drop',
 	'subscribe', 'unsubscribe', 'login', 'login_failed', 'logout', 'password_change', 'user_add',

@@ -54,7 +54,8 @@ static void tell(struct at_desk *d, const struct at_desk_lock *l,
 			memcpy(c->holder, d->txs[i].xid, sizeof c->holder);
 	if (l->key.len <= sizeof c->key) {
 		memcpy(c->key, l->key.data, l->key.len);
-		c->key_len = l->key.len;
+		memcpy(c->shown, l->key.data, l->key.len);
+		c->key_len = c->shown_len = l->key.len;
 	}
 }
 

@@ -279,6 +279,7 @@ static struct error own_error(struct app *a, const char *setting,
 	void *locker = connect_to(a->kind), *waiter = connect_to(a->kind);
 	struct error e;
 
+	treaty_unbind(handle); /* or the unwrapped writes are refused */
 	assert_string_equal(run_on(a->kind, locker, "BEGIN").text, "");
 	assert_string_equal(run_on(a->kind, locker, WANT_HELD_ROW).text, "");
 	assert_string_equal(run_on(a->kind, waiter, setting).text, "");
@@ -287,6 +288,7 @@ static struct error own_error(struct app *a, const char *setting,
 	disconnect(a->kind, waiter);
 	assert_string_equal(run_on(a->kind, locker, "ROLLBACK").text, "");
 	disconnect(a->kind, locker);
+	treaty_bind(a->tx);
 	return e;
 }
 
@@ -534,8 +536,11 @@ static void test_a_repeated_key_is_done_only_if_its_holder_commits(void **state)
 
 static void check_same_error(struct app *a, void *plain, const char *sql)
 {
-	struct error e = run_on(a->kind, plain, sql);
+	struct error e;
 
+	treaty_unbind(handle);
+	e = run_on(a->kind, plain, sql);
+	treaty_bind(a->tx);
 	expect(a, sql, e.text);
 	assert_string_equal(run_on(a->kind, a->conn, sql).text, e.text);
 	assert_int_not_equal(treaty_at_exec(a->at, sql, NULL, 0, NULL),

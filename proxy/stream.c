@@ -84,6 +84,16 @@ static int make_input_room(struct stream *s)
 	return OK;
 }
 
+bool stream_supply(struct stream *s, struct bytes data)
+{
+	REQUIRE(s->in_at == s->in_end && data.len <= INPUT_MIN);
+	if (s->error != OK || make_input_room(s) != OK)
+		return false;
+	memcpy(s->in + s->in_end, data.data, data.len);
+	s->in_end += data.len;
+	return true;
+}
+
 static bool input_is_full(const struct stream *s)
 {
 	return s->in_end - s->in_at >= s->limit;

@@ -61,6 +61,10 @@ static inline void stream_skip(struct stream *s, size_t n)
 	s->in_at += n;
 }
 
+/* Puts one short message into an empty input, as if the peer had sent it. False: the
+ * stream has failed, or there is no memory. */
+MUST_CHECK bool stream_supply(struct stream *s, struct bytes data);
+
 /* The bytes of .out that are not yet sent. */
 static inline size_t stream_unsent(const struct stream *s)
 {

@@ -30,6 +30,23 @@ struct myproxy_pending {
 	struct mywire_statement *preparing; /* owned */
 };
 
+/* What a pool sends between two transactions, in this order; see toggle.c. */
+enum toggle_step { TOGGLE_NONE, TOGGLE_END, TOGGLE_ON, TOGGLE_OFF };
+
+struct toggle_reply {
+	uint8_t packet[64];
+	size_t len;      /* 0: none is known */
+	uint16_t status; /* of the session before the command */
+};
+
+struct myproxy_toggle {
+	enum toggle_step sent; /* its reply is outstanding */
+	enum toggle_step done; /* the last command, if it has succeeded */
+	uint16_t status;       /* before .sent */
+	bool is_held;          /* the server has not got SET autocommit=1 */
+	struct toggle_reply on, off;
+};
+
 struct myproxy {
 	struct session *s;
 	int broken;
@@ -48,6 +65,7 @@ struct myproxy {
 	struct mywire_syntax syntax;
 	struct mywire_statements statements;
 	uint32_t n_local_statements;
+	struct myproxy_toggle toggle;
 	struct previous previous;
 	struct mywire_diagnostics diagnostics; /* if previous.copied */
 
@@ -117,6 +135,15 @@ void myproxy_finish(struct myproxy *c);
 /* What ROW_COUNT() is after the reply that .last ends. */
 int64_t myproxy_last_row_count(const struct myproxy *c);
 bool myproxy_last_is_error(const struct myproxy *c);
+
+/* ---- toggle.c: SET autocommit between two transactions ---- */
+
+/* Call it before each command. True: do not send it. Its reply can then be read as if
+ * the server had sent it, unless .broken is set. */
+bool myproxy_spares_command(struct myproxy *c, struct bytes message);
+/* Call it for each OK packet of the server, and with `ok` NULL for each error. */
+void myproxy_note_toggle(struct myproxy *c, struct bytes message,
+			 const struct mywire_ok *ok);
 
 /* ---- tracking.c: what the proxy knows of the session ---- */
 

@@ -90,11 +90,14 @@ int myproxy_read_part(struct myproxy *c, struct mywire_reply *reply,
 	if (*part == MYWIRE_PART_BAD)
 		return myproxy_protocol_error(
 			c, "the server sent an unexpected packet");
-	if (*part == MYWIRE_PART_ERROR)
+	if (*part == MYWIRE_PART_ERROR) {
 		c->status_unsure = true;
+		myproxy_note_toggle(c, *message, NULL);
+	}
 	if (*part == MYWIRE_PART_OK) {
 		c->status = reply->ok.status;
 		c->status_unsure = false;
+		myproxy_note_toggle(c, *message, &reply->ok);
 		if (mywire_ok_database(&reply->ok, &database))
 			myproxy_set_database(c, database);
 	}
@@ -186,7 +189,7 @@ void myproxy_to_client(struct myproxy *c, struct bytes message)
 
 void myproxy_to_server(struct myproxy *c, struct bytes message)
 {
-	if (c->broken != OK)
+	if (c->broken != OK || myproxy_spares_command(c, message))
 		return;
 	c->server_seq = 0;
 	mywire_put_message(&c->s->server.out, &c->server_seq, message);

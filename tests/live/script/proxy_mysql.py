@@ -622,6 +622,43 @@ def round_trips_are_few():
         check("none for SET treaty_xid", recording.trips == 0, recording.up)
 
 
+def a_pools_autocommit_pair_is_spared_and_invisible(capabilities: int) -> None:
+    cycle = ["SET autocommit=0", "UPDATE t SET n = n + 1 WHERE id = 1", "COMMIT", "SET autocommit=1"]
+    sequels = (
+        ["SELECT @@autocommit, ROW_COUNT()"],
+        ["SHOW WARNINGS"],
+        ["SET autocommit=1", "SELECT @@autocommit"],
+        ["SET autocommit=0", "SELECT @@autocommit, ROW_COUNT()", "ROLLBACK", "SET autocommit=1"],
+        ["INSERT INTO t (id) VALUES (9)", "ROLLBACK", "DELETE FROM t WHERE id = 9"],
+        ["SET autocommit=0", "INSERT INTO t (id) VALUES (9)", "ROLLBACK", "SET autocommit=1", "SELECT count(*) FROM t"],
+        [*cycle[:2], "SET autocommit=1", "ROLLBACK", "SELECT n FROM t"],
+        ["SET sql_mode = 'NO_BACKSLASH_ESCAPES'", *cycle, *cycle],
+    )
+
+    def work(c: Client) -> list[Result]:
+        return [c.query(text) for sequel in sequels for text in (*cycle * 3, *sequel)]
+
+    def received_by(c: Client) -> bytes:
+        """With the session state that the replies report."""
+        reset_table()
+        work(c)
+        c.run(*cycle * 3, "SET session_track_system_variables = ''", *cycle * 3)
+        c.command(b"\x1f")
+        c.run(*cycle * 3)
+        return bytes(c.received)
+
+    as_direct(work, capabilities)
+    same("the bytes", received_by(Client(LAX, capabilities)), received_by(Client(DIRECT, capabilities)))
+    recording = recorder.session_of(c := Client(PROXIED, capabilities))
+    with rolled_back(c):
+        c.run(*cycle * 2)
+        recording.clear()
+        c.run(*cycle * 10)
+        same("the SETs that the server got", recording.up.count(b"SET autocommit"), 0)
+        check("a ping shows autocommit", c.command(b"\x0e").status & 2)
+        same("the held SET went ahead", recording.up.count(b"SET autocommit=1"), 1)
+
+
 # ---- the xid of a connection ----
 
 
@@ -937,6 +974,7 @@ WITH_CAPABILITIES = [
     prepared_statements_answer_as_direct,
     several_statements_answer_as_direct,
     what_was_sent_before_the_xid_counts,
+    a_pools_autocommit_pair_is_spared_and_invisible,
     another_database_passes_and_is_refused_in_an_xid,
 ]
 ONCE = [

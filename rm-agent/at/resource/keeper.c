@@ -16,7 +16,10 @@
  * row that is not known to be committed is never deleted.
  */
 
-#define FLUSH_MS       50
+#define FLUSH_MS 50
+/* Each DELETE is a commit, which costs more there. It must stay below owner.c's CLAIM_TIMEOUT_MS. */
+#define MYSQL_FLUSH_MS 200
+#define KEPT_ROWS_MAX  8 /* MySQL: a DELETE of so few stays prepared */
 #define PURGE_MS       (10 * 60 * 1000)
 #define PURGE_AGAIN_MS (30 * 1000) /* one that failed */
 #define LEFT_OVER_S    60 /* a younger row may belong to a running phase two */
@@ -59,7 +62,9 @@ static int delete_from(const struct undo_log *log, struct db *db,
 {
 	struct value *v;
 	struct db_result result;
-	struct db_stmt stmt = { .n_params = 2 * n };
+	struct db_stmt stmt = { .n_params = 2 * n,
+				.keep = log->dialect == DIALECT_MYSQL &&
+					n <= KEPT_ROWS_MAX };
 	struct arena arena;
 	struct buf sql;
 	int rc = E_NOMEM;
@@ -407,7 +412,9 @@ static void watch_tables(struct at_resource *r, struct duty *duty,
 static void *keep(void *arg)
 {
 	struct at_resource *r = arg;
-	uint64_t pause_ms = FLUSH_MS, since_purge_ms = PURGE_MS;
+	const uint64_t flush_ms =
+		r->log.dialect == DIALECT_MYSQL ? MYSQL_FLUSH_MS : FLUSH_MS;
+	uint64_t pause_ms = flush_ms, since_purge_ms = PURGE_MS;
 	uint64_t swept_ms = clock_ms(), checked_ms = swept_ms;
 	uint64_t polled_ms = 0;
 	struct duty duties[DUTIES];
@@ -430,7 +437,7 @@ static void *keep(void *arg)
 			since_purge_ms = PURGE_MS - purge_in_ms(rc, &first);
 		}
 		if (rc == OK)
-			pause_ms = FLUSH_MS;
+			pause_ms = flush_ms;
 		else if (pause_ms < 5000)
 			pause_ms *= 2;
 		if (rc != OK)

@@ -43,7 +43,7 @@
  * prevent a takeover. An agent that cannot use the table behaves the same way.
  */
 
-#define CLAIM_TIMEOUT_MS 300 /* committed branches' records last up to 50 ms */
+#define CLAIM_TIMEOUT_MS 450 /* committed branches' records last up to 200 ms */
 #define CLAIM_RETRY_MS   30
 
 /* The database's owner, as read from `undo_log_home`. */

@@ -17,12 +17,21 @@
 /* A KILL QUERY that was meant for the client's command may hit the held one. */
 #define SET_ON_ATTEMPTS 3
 
+static bool may_change_tracking(struct bytes sql)
+{
+	static const char *const setters[] = { "SET", "/*", NULL };
+	static const char *const callers[] = { "CALL", "EXECUTE", NULL };
+
+	sql = glance_skip(DIALECT_MYSQL, sql);
+	return glance_starts(sql, setters)
+		       ? glance_contains(sql, "session_track")
+		       : glance_starts(sql, callers);
+}
+
 /* Also forgets the replies if the command may change what the server reports in them. */
 static enum toggle_step classify_command(struct myproxy *c,
 					 struct bytes message)
 {
-	static const char *const setters[] = { "SET", "/*", "CALL", "EXECUTE",
-					       NULL };
 	const uint8_t command = message.len > 0 ? message.data[0] : 0;
 	struct bytes sql = { 0 };
 
@@ -41,8 +50,7 @@ static enum toggle_step classify_command(struct myproxy *c,
 		 mywire_is_word(sql, "set autocommit = 0"))
 		return TOGGLE_OFF;
 	if (command == MYWIRE_RESET_CONNECTION ||
-	    command == MYWIRE_CHANGE_USER ||
-	    glance_starts(glance_skip(DIALECT_MYSQL, sql), setters))
+	    command == MYWIRE_CHANGE_USER || may_change_tracking(sql))
 		c->toggle.on.len = c->toggle.off.len = 0;
 	return TOGGLE_NONE;
 }

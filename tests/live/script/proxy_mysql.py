@@ -650,11 +650,16 @@ def a_pools_autocommit_pair_is_spared_and_invisible(capabilities: int) -> None:
     as_direct(work, capabilities)
     same("the bytes", received_by(Client(LAX, capabilities)), received_by(Client(DIRECT, capabilities)))
     recording = recorder.session_of(c := Client(PROXIED, capabilities))
-    with rolled_back(c):
-        c.run(*cycle * 2)
+
+    def is_spared() -> bool:
+        """Once a second, a check of the engine may come between the two."""
+        c.run(*cycle)
         recording.clear()
-        c.run(*cycle * 10)
-        same("the SETs that the server got", recording.up.count(b"SET autocommit"), 0)
+        c.run(*cycle * 3)
+        return b"SET autocommit" not in recording.up
+
+    with rolled_back(c):
+        until("the server gets no SET", is_spared)
         check("a ping shows autocommit", c.command(b"\x0e").status & 2)
         same("the held SET went ahead", recording.up.count(b"SET autocommit=1"), 1)
 

@@ -16,6 +16,7 @@ struct kept_stmt {
 	size_t len;
 	uint64_t id; /* unique on the connection */
 	void *handle;
+	uint64_t stamp_us; /* see my/my_stamp.h; 0: it has none */
 };
 
 struct kept {

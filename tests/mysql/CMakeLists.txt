@@ -69,7 +69,8 @@ add_test(NAME mysql/cli_purge
                  $<TARGET_FILE:trouble>)
 set_tests_properties(mysql/cli_purge PROPERTIES LABELS extra TIMEOUT 600
                      ENVIRONMENT "SERVERS_MARIADB=mysql;SERVERS_POSTGRESQL=postgresql18")
-foreach(script cli_doctor proxy_ddl proxy_deadlocks_my proxy_dumps proxy_wait_keys)
+foreach(script cli_doctor proxy_ddl proxy_deadlocks_my proxy_dumps proxy_stamps_my
+               proxy_wait_keys)
   add_test(NAME mysql/${script}
            COMMAND ${Python3_EXECUTABLE} ${scripts}/${script}.py ${treaty_SOURCE_DIR}
                    $<TARGET_FILE:treatyd> $<TARGET_FILE:treaty_cli> $<TARGET_FILE:treaty-proxy>)

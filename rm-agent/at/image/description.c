@@ -1,9 +1,11 @@
 #include "rm-agent/at/image/description.h"
 
+#include "base/bytes.h"
 #include "base/hash.h"
 #include "base/os/clock.h"
 #include "rm-agent/at/image/split_probe.h"
 #include "rm-agent/at/image/work.h"
+#include "rm-agent/db/my/my_stamp.h"
 #include "undo/quote.h"
 
 int description_drop(struct work *w)
@@ -215,11 +217,152 @@ static int compare_rights(struct work *w)
 		       : description_drop(w);
 }
 
+/* Empty without memory. */
+static struct bytes table_sql(const struct work *w, const char *before,
+			      struct bytes schema, const char *after)
+{
+	struct buf sql;
+
+	buf_init(&sql, &w->arena->as_mem);
+	buf_put_text(&sql, before);
+	quote_table(&sql, w->at->dialect, schema, w->target->table->name);
+	buf_put_text(&sql, after);
+	return buf_error(&sql) == OK ? buf_bytes(&sql) : BYTES("");
+}
+
+static struct bytes only_row(const struct db_result *r, size_t column)
+{
+	return r->n_rows == 1 ? db_value(r, 0, column).data : BYTES("");
+}
+
+/* ---- MySQL's definitions and stamps ---- */
+
+/* A copy of the definition without " AUTO_INCREMENT=n" among the table's options. It
+ * counts the numbers given out, and is missing until there is one. */
+static struct bytes without_counter(struct bytes d, struct arena *arena)
+{
+	static const char word[] = " AUTO_INCREMENT=";
+	const uint8_t *end = d.data + d.len;
+	const uint8_t *options = memmem(d.data, d.len, "\n)", 2), *found = NULL;
+	struct buf out;
+
+	if (options)
+		found = memmem(options, (size_t)(end - options), word,
+			       sizeof word - 1);
+	if (!found)
+		return d;
+	buf_init(&out, &arena->as_mem);
+	buf_put(&out, (struct bytes){ d.data, (size_t)(found - d.data) });
+	found += sizeof word - 1;
+	while (found < end && *found >= '0' && *found <= '9')
+		found++;
+	buf_put(&out, (struct bytes){ found, (size_t)(end - found) });
+	return buf_error(&out) == OK ? buf_bytes(&out) : d;
+}
+
+static struct db_stmt show_definition(const struct work *w)
+{
+	return (struct db_stmt){ .sql = table_sql(w, "SHOW CREATE TABLE ",
+						  w->target->table->schema, ""),
+				 .keep = true };
+}
+
+static uint64_t hash_definition(const struct work *w,
+				const struct db_result *shown)
+{
+	return hash_bytes(0, without_counter(only_row(shown, 1), w->arena)) | 1;
+}
+
+static bool may_stamp(const struct work *w)
+{
+	const struct catalog_table *cat = &w->target->cat;
+
+	return cat->verdict != CATALOG_REFUSED && !cat->temporary &&
+	       my_can_stamp(w->at->db);
+}
+
+/* A stamp says nothing about the time before it, nor about which table the name means. */
+static int compare_definition(struct work *w, uint64_t since_us, bool *same)
+{
+	const struct db_stmt stmt = show_definition(w);
+	const uint64_t began_us = clock_us();
+	struct target *t = w->target;
+	struct db_result r;
+	int rc;
+
+	*same = since_us && since_us < t->shown_us;
+	if (*same)
+		return OK;
+	if (stmt.sql.len == 0)
+		return at_no_memory(w->at);
+	rc = db_exec(w->at->db, &stmt, w->arena, &r);
+	if (rc != OK)
+		return at_fail_db(w->at, rc, "reading the catalog");
+	*same = t->definition ? hash_definition(w, &r) == t->definition
+			      : bytes_has_prefix(only_row(&r, 1),
+						 BYTES("CREATE TABLE"));
+	if (*same)
+		t->shown_us = began_us;
+	return OK;
+}
+
+/* Sharing takes a mutex, and the other connections need it only once for each expiry. */
+#define SHARE_EVERY_MS (CACHE_EXPIRY_MS / 4)
+
+/* The table had no DDL from since_us until a query that began at began_us. If the probe ran in
+ * between, on any connection, it would give the same result now. */
+static void postpone_expiry(struct work *w, uint64_t since_us,
+			    uint64_t began_us)
+{
+	struct targets *targets = &w->at->targets;
+	struct target *t = w->target;
+
+	t->unchanged_since_ms = since_us / 1000;
+	t->unchanged_until_ms = since_us ? began_us / 1000 : 0;
+	if (!since_us || !t->seen_ms || t->unchanged_since_ms >= t->true_ms)
+		return;
+	t->seen_ms = t->unchanged_until_ms;
+	if (t->full_check_ms)
+		t->full_check_ms = t->seen_ms;
+	if (t->seen_ms < t->true_ms + SHARE_EVERY_MS)
+		return;
+	t->true_ms = t->seen_ms;
+	if (targets->ddl_ms < t->true_ms)
+		t->ddl_count = targets->ddl_count;
+	targets_share(targets, t);
+}
+
+int description_read_stamp(struct work *w)
+{
+	const struct table *table = w->target->table;
+	const uint64_t began_us = clock_us();
+	uint64_t since_us = 0;
+	bool same = false;
+	int rc;
+
+	/* The query must take the metadata lock that the statement is about to take. */
+	if (!may_stamp(w) || (!work_writes(w) && w->st->kind != SQL_READ))
+		return OK;
+	rc = my_stamp_table(w->at->db, table->schema, table->name,
+			    work_writes(w), w->arena, &since_us);
+	if (rc != OK)
+		return at_fail_db(w->at, rc, "reading the catalog");
+	if (since_us)
+		rc = compare_definition(w, since_us, &same);
+	postpone_expiry(w, same ? since_us : 0, began_us);
+	return rc;
+}
+
+/* ---- the expiry ---- */
+
 int description_check_expiry(struct work *w)
 {
 	struct target *t = w->target;
 	int rc = compare_rights(w);
 
+	/* A connection that writes a table only once would not gain by it. */
+	if (rc == OK && t->checked)
+		my_stamp_test_server(w->at->db);
 	/* A function or a native call may have dropped it and uncovered a permanent table.
 	 * No image query would show that. */
 	if (rc == OK && t->cat.temporary)
@@ -231,6 +374,12 @@ int description_check_expiry(struct work *w)
 	targets_take_check(&w->at->targets, t);
 	if (clock_ms() - t->seen_ms < CACHE_EXPIRY_MS)
 		return OK;
+	if (t->true_ms) {
+		my_stamp_test_server(w->at->db);
+		rc = description_read_stamp(w);
+	}
+	if (rc != OK || clock_ms() - t->seen_ms < CACHE_EXPIRY_MS)
+		return rc;
 	rc = renew_check(w);
 	if (rc != OK)
 		return rc;
@@ -256,22 +405,30 @@ static void add_query(struct description_check *c, struct bytes sql)
 		c->stmts[c->n++] = (struct db_stmt){ .sql = sql, .keep = true };
 }
 
-/* Empty without memory. */
-static struct bytes table_sql(const struct work *w, const char *before,
-			      struct bytes schema, const char *after)
+static bool checks_by_stamp(const struct work *w)
 {
-	struct buf sql;
+	return w->target->checked && w->target->definition && may_stamp(w);
+}
 
-	buf_init(&sql, &w->arena->as_mem);
-	buf_put_text(&sql, before);
-	quote_table(&sql, w->at->dialect, schema, w->target->table->name);
-	buf_put_text(&sql, after);
-	return buf_error(&sql) == OK ? buf_bytes(&sql) : BYTES("");
+/* Makes the read check its table by itself. */
+static bool stamp_read(struct work *w, struct db_stmt *read)
+{
+	struct db_stmt stamped = *read;
+
+	/* ORDER BY may count the query's columns. */
+	if (w->st->order_by.span.len || !checks_by_stamp(w) ||
+	    !my_stamp_add(w->at->db, &stamped, w->arena))
+		return false;
+	/* The server often prepares a new query twice. mysql/tally.h would then excuse a write. */
+	if (w->at->trust.calls_stored && my_stamp_is_due(w->at->db, &stamped))
+		return false;
+	*read = w->check.stamped = stamped;
+	return true;
 }
 
 static bool plan_mysql(struct work *w, enum check_occasion occasion)
 {
-	const struct bytes schema = w->target->table->schema;
+	const struct table *table = w->target->table;
 	const struct sql_statement *st = w->st;
 	struct description_check *c = &w->check;
 
@@ -284,17 +441,24 @@ static bool plan_mysql(struct work *w, enum check_occasion occasion)
 		if (w->target->checked == db_lock_epoch(w->at->db))
 			return true;
 	}
+	/* A locking read must take its own metadata lock first. */
+	if ((occasion == CHECK_BEHIND_READ ||
+	     (occasion == CHECK_ALONE && work_writes(w))) &&
+	    checks_by_stamp(w)) {
+		if (!my_stamp_query(w->at->db, table->schema, table->name,
+				    work_writes(w), w->arena, &c->stamped))
+			return false;
+		c->stmts[c->n++] = c->stamped;
+		return true;
+	}
 	if (occasion == CHECK_ALONE && c->locks) {
-		add_query(c, table_sql(w, "SELECT 1 FROM ", schema,
+		add_query(c, table_sql(w, "SELECT 1 FROM ", table->schema,
 				       w->uses_defaults ? " LIMIT 0 FOR UPDATE"
 							: " LIMIT 0"));
 		if (c->n == 0)
 			return false;
 	}
-	c->stmts[c->n] =
-		(struct db_stmt){ .sql = table_sql(w, "SHOW CREATE TABLE ",
-						   schema, ""),
-				  .keep = true };
+	c->stmts[c->n] = show_definition(w);
 	return c->stmts[c->n++].sql.len > 0;
 }
 
@@ -326,51 +490,38 @@ static bool plan_sqlite(struct work *w, enum check_occasion occasion)
 
 /* ---- judging ---- */
 
-static struct bytes only_row(const struct db_result *r, size_t column)
-{
-	return r->n_rows == 1 ? db_value(r, 0, column).data : BYTES("");
-}
-
 static int expect_value(struct work *w, const struct db_result *r,
 			struct bytes expected)
 {
 	return bytes_equal(only_row(r, 0), expected) ? OK : description_drop(w);
 }
 
-/* A copy of the definition without " AUTO_INCREMENT=n" among the table's options. It
- * counts the numbers given out, and is missing until there is one. */
-static struct bytes without_counter(struct bytes d, struct arena *arena)
+static int judge_stamp(struct work *w, const struct db_result *result)
 {
-	static const char word[] = " AUTO_INCREMENT=";
-	const uint8_t *end = d.data + d.len;
-	const uint8_t *options = memmem(d.data, d.len, "\n)", 2), *found = NULL;
-	struct buf out;
+	const uint64_t since_us =
+		my_stamp_take(w->at->db, &w->check.stamped, result);
+	bool same;
+	const int rc = compare_definition(w, since_us, &same);
 
-	if (options)
-		found = memmem(options, (size_t)(end - options), word,
-			       sizeof word - 1);
-	if (!found)
-		return d;
-	buf_init(&out, &arena->as_mem);
-	buf_put(&out, (struct bytes){ d.data, (size_t)(found - d.data) });
-	found += sizeof word - 1;
-	while (found < end && *found >= '0' && *found <= '9')
-		found++;
-	buf_put(&out, (struct bytes){ found, (size_t)(end - found) });
-	return buf_error(&out) == OK ? buf_bytes(&out) : d;
+	if (rc != OK || !same)
+		return rc == OK ? description_drop(w) : rc;
+	postpone_expiry(w, since_us, w->check.began_us);
+	return clock_ms() - w->target->full_check_ms < CACHE_EXPIRY_MS
+		       ? OK
+		       : renew_check(w);
 }
 
 /* information_schema takes milliseconds, so between expiries only the table's own
  * definition is compared. It lacks triggers, and the foreign keys of other tables. */
 static int judge_mysql(struct work *w, const struct db_result *results)
 {
-	const struct db_result *r = &results[w->check.n - 1];
-	const uint64_t definition =
-		hash_bytes(0, without_counter(only_row(r, 1), w->arena)) | 1;
 	struct target *t = w->target;
-	uint64_t now = clock_ms();
+	uint64_t now = clock_ms(), definition;
 	int rc;
 
+	if (w->check.stamped.sql.len > 0)
+		return judge_stamp(w, results);
+	definition = hash_definition(w, &results[w->check.n - 1]);
 	if (t->definition && definition != t->definition)
 		return description_drop(w);
 	if (t->full_check_ms && now - t->full_check_ms < CACHE_EXPIRY_MS)
@@ -476,7 +627,8 @@ static const struct {
 	[DIALECT_SQLITE] = { plan_sqlite, judge_sqlite, true },
 };
 
-int description_plan_check(struct work *w, enum check_occasion occasion)
+int description_plan_check(struct work *w, enum check_occasion occasion,
+			   struct db_stmt *read)
 {
 	struct description_check *c = &w->check;
 	const struct target *t = w->target;
@@ -485,7 +637,10 @@ int description_plan_check(struct work *w, enum check_occasion occasion)
 		.locks = occasion != CHECK_AFTER_FAILURE &&
 			 w->st->kind != SQL_SELECT_LOCK,
 		.name_only = description_is_locked(w),
+		.began_us = clock_us(),
 	};
+	if (read && !c->name_only && stamp_read(w, read))
+		return OK;
 	if (!c->name_only && !checks[w->at->dialect].plan(w, occasion))
 		return at_no_memory(w->at);
 	if (c->name_only && (occasion == CHECK_BEHIND_READ ||

@@ -14,6 +14,8 @@
  *    changed, another session reads the version, too. On MySQL it does so at each expiry.
  *  - Another connection's description is compared before its first use. On MySQL that
  *    connection's check counts until it expires, or the server starts DDL.
+ *  - On MySQL a stamp (db/my/my_stamp.h) that is older than a check proves that the check
+ *    still holds. Otherwise, and for a connection's first write, the check runs.
  *  - Everything else expires after CACHE_EXPIRY_MS.
  *
  * Failures set the connection's error. E_AGAIN: the statement must start over, and
@@ -35,20 +37,28 @@ struct description_check {
 	size_t n;              /* 0: no check is due */
 	struct bytes lock_sql; /* for db_stmt.parse_first */
 	bool locks, name_only;
+	/* MySQL: the query with the stamp, whose result comes last: .stmts[0], or with .n 0 the read. */
+	struct db_stmt stamped;
+	uint64_t began_us;
 };
 
 /* Compares a description that has expired. Call it before building a query: one that names
  * a dropped column would fail PostgreSQL's transaction. */
 MUST_CHECK int description_check_expiry(struct work *w);
 
+/* MySQL: updates the target's .unchanged_until_ms by a query, if the table can have a stamp. */
+MUST_CHECK int description_read_stamp(struct work *w);
+
 /* Whether it was checked under a lock that is still held. */
 bool description_is_locked(const struct work *w);
 
-/* Fills work.check with the statements to run. E_NOMEM. */
+/* Fills work.check with the statements to run. `read` is the query of CHECK_BEHIND_READ, which
+ * may get a first column that replaces them. E_NOMEM. */
 MUST_CHECK int description_plan_check(struct work *w,
-				      enum check_occasion occasion);
+				      enum check_occasion occasion,
+				      struct db_stmt *read);
 
-/* Judges their results. E_CONFLICT: the snapshot of the application's transaction is older
+/* Judges their results, or that of such a read. E_CONFLICT: the snapshot of the application's transaction is older
  * than the table's definition. */
 MUST_CHECK int description_judge(struct work *w,
 				 const struct db_result *results);

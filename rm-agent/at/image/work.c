@@ -249,6 +249,9 @@ static int judge_ahead(struct work *w, int rc)
 	BACKEND_DO(w->at, collect, w);
 	if (w->check.n && a->done >= a->n)
 		changed = description_judge(w, &a->results[last + 1]);
+	else if (w->check.stamped.sql.len > 0 && a->done >= a->n)
+		changed = description_judge(w,
+					    &a->results[last - w->looks_ahead]);
 	if (changed == OK)
 		changed = judge_look(w, last);
 	if (changed != OK)
@@ -273,10 +276,10 @@ static int together(struct work *w, const struct db_stmt *read)
 					    a->results, &a->done));
 }
 
-static int read_first(struct work *w, const struct db_stmt *stmt,
+static int read_first(struct work *w, struct db_stmt *stmt,
 		      enum check_occasion occasion)
 {
-	int rc = description_plan_check(w, occasion);
+	int rc = description_plan_check(w, occasion, stmt);
 
 	return rc == OK && (stmt || w->check.n > 0) ? together(w, stmt) : rc;
 }

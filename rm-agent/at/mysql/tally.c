@@ -3,6 +3,7 @@
 #include "base/decimal.h"
 #include "base/os/clock.h"
 #include "rm-agent/at/protect/protect.h"
+#include "rm-agent/db/my/my_stamp.h"
 
 #define SAMPLE_INTERVAL_MS 1000
 
@@ -126,21 +127,53 @@ static int read_counters(struct work *w, struct server_counts *out)
 	return at_db_code(at, rc, "reading the session's counters");
 }
 
+/* Whether the last sample stands for all writes of its kind until the table's next DDL. */
+static bool has_nothing_to_run(const struct work *w)
+{
+	const struct catalog_table *cat = &w->target->cat;
+
+	/* Triggers that this user cannot see count against an INSERT. */
+	return w->st->n_reads == 0 && !cat->triggers &&
+	       cat->on_insert == CATALOG_OK;
+}
+
+static int decide_sample(struct work *w, bool *due)
+{
+	const struct target *t = w->target;
+	const uint64_t last_ms = t->tallied_ms[counter_of(w->st)];
+	int rc = OK;
+
+	*due = clock_ms() - last_ms >= SAMPLE_INTERVAL_MS;
+	if (!*due || last_ms <= t->excused_ms || !has_nothing_to_run(w) ||
+	    !my_can_stamp(w->at->db))
+		return OK;
+	if (clock_ms() - t->unchanged_until_ms >= SAMPLE_INTERVAL_MS) {
+		/* In autocommit, the query would use up a SET TRANSACTION. */
+		rc = local_begun(w->at);
+		if (rc == OK)
+			rc = description_read_stamp(w);
+	}
+	*due = clock_ms() - t->unchanged_until_ms >= SAMPLE_INTERVAL_MS ||
+	       t->unchanged_since_ms >= last_ms;
+	return rc;
+}
+
 int tally_take(struct work *w, struct server_counts *before)
 {
 	struct treaty_at *at = w->at;
 	bool due = at->trust.calls_stored;
+	int rc = OK;
+
 	at->local.trial_updates = 0;
 	if (!w->tx || !at_is_checked(at))
 		return OK;
 	if (work_writes(w)) {
 		if (work_is_trusted(w))
 			return OK;
-		due = due ||
-		      clock_ms() - w->target->tallied_ms[counter_of(w->st)] >=
-			      SAMPLE_INTERVAL_MS;
+		if (!due)
+			rc = decide_sample(w, &due);
 	}
-	return due ? read_counters(w, before) : OK;
+	return rc == OK && due ? read_counters(w, before) : rc;
 }
 
 static bool has_other_statements(const struct work *w,
@@ -198,6 +231,8 @@ int tally_check(struct work *w, const struct server_counts *before)
 				  w->target->name, NULL);
 	} else if (w->done.affected > 0) {
 		w->target->tallied_ms[counter_of(w->st)] = clock_ms();
+		if (added.n[TALLY_REPREPARES] > 0)
+			w->target->excused_ms = clock_ms();
 		targets_share(&at->targets, w->target);
 	}
 	return rc;

@@ -13,6 +13,8 @@
  *  - SHOW STATUS costs as much as five simple queries. So it is used for statements
  *    that call a stored function, and otherwise once a second for each table and
  *    kind of write. A write that fails the check does not count as that second's.
+ *  - For a table without triggers, a sample lasts while a stamp proves that there was no DDL
+ *    since; see image/description.h. A sample that may have excused a write does not.
  *  - A local transaction that uses trusted code is not checked.
  */
 

@@ -24,8 +24,8 @@
  *                   back newest first, delete the undo rows
  *   commit
  *
- * Nothing about a table outlives that transaction: its definition is read under a lock
- * that keeps DDL out, and no statement keeps the parameter types of an earlier branch.
+ * A table's definition is read, or on MySQL confirmed (shapes.c), under a lock that keeps
+ * DDL out. No statement keeps the parameter types of an earlier definition.
  *
  * Where the database checked no foreign keys for the application, it checks
  * none here: the branch may have left rows that refer to nothing, or found some.
@@ -149,30 +149,49 @@ static int decode(struct undoing *u, const struct db_result *rows)
 
 /* ---- the plan ---- */
 
+/* MySQL converts a parameter to the type that it had when the statement was prepared, which
+ * may have been for an earlier branch. */
+static void forget_parameter_types(struct undoing *u)
+{
+	if (db_dialect(u->db) == DIALECT_MYSQL && !db_is_mariadb(u->db))
+		db_tables_changed(u->db);
+}
+
+static int read_catalog(struct undoing *u, struct catalog_table *out)
+{
+	for (size_t i = 0; i < u->record.n_tables; i++) {
+		const struct table *was = u->record.tables[i];
+		const int rc = catalog_load_shape(u->db, was->schema, was->name,
+						  &u->arena, &out[i]);
+
+		if (rc != OK && rc != E_NOTFOUND)
+			return rc;
+	}
+	forget_parameter_types(u);
+	return OK;
+}
+
 static int load_tables(struct undoing *u, const struct table ***out)
 {
 	size_t n = u->record.n_tables;
 	const struct table **now = arena_array(&u->arena, n + 1, sizeof *now);
 	struct catalog_table *tables =
 		arena_array(&u->arena, n + 1, sizeof *tables);
+	int rc = OK;
 
 	if (!now || !tables)
 		return undoing_say(u, E_NOMEM, BRANCH_ROLLBACK_RETRYABLE,
 				   "out of memory");
-	for (size_t i = 0; i < n; i++) {
-		const struct table *was = u->record.tables[i];
-		int rc = catalog_load_shape(u->db, was->schema, was->name,
-					    &u->arena, &tables[i]);
-
-		if (rc == OK)
-			now[i] = tables[i].table;
-		else if (rc != E_NOTFOUND)
-			return undoing_retry(u, rc, "reading the catalog");
-	}
-	/* MySQL converts a parameter to the type that its column had when the
-	 * statement was prepared, which may have been for an earlier branch. */
-	if (db_dialect(u->db) == DIALECT_MYSQL && !db_is_mariadb(u->db))
-		db_tables_changed(u->db);
+	if (u->shapes) /* this transaction still holds their locks */
+		memcpy(tables, u->tables, n * sizeof *tables);
+	else if (shapes_apply(u))
+		rc = shapes_load(u, tables);
+	else
+		rc = read_catalog(u, tables);
+	if (rc != OK)
+		return undoing_retry(u, rc, "reading the catalog");
+	for (size_t i = 0; i < n; i++)
+		now[i] = tables[i].table;
 	*out = now;
 	u->tables = tables;
 	return OK;
@@ -245,6 +264,8 @@ static int make_plan(struct undoing *u)
 			rc = migration_adapt(&u->record, i, &u->tables[i],
 					     repairs, &u->migrated, &doubts[i],
 					     &why);
+	if (u->migrated)
+		forget_parameter_types(u);
 	if (rc == OK)
 		rc = plan_new(&u->plan, &u->arena, &u->record, now, &why);
 	for (size_t i = 0; rc == OK && i < u->record.n_tables; i++)
@@ -323,7 +344,8 @@ static int read_some(struct undoing *u, const struct statement *s,
 				.params = s->params,
 				.n_params = s->n_params,
 				.as = as,
-				.n_as = t->n_columns };
+				.n_as = t->n_columns,
+				.keep = u->shapes && s->n_params == t->n_key };
 	struct db_result rows;
 	int rc;
 
@@ -924,6 +946,7 @@ static void rollback(struct undoing *u)
 		else if (u->result->status == BRANCH_ROLLBACK_UNRETRYABLE &&
 			 capture_owns(u->command))
 			capture_mark_hung(u);
+		shapes_release(u);
 		arena_fini(&u->arena);
 		if (check_keys(u, true) == OK && !u->lax && !u->spoiled)
 			resource_give(u->r, u->db);

@@ -2,8 +2,8 @@
 #define RM_AGENT_AT_RESOURCE_UNDOING_H
 
 /*
- * The state of one attempt to roll back a branch, shared by phase_two.c, child_check.c,
- * guard.c and generation.c. If the branch has no undo record, the last one checks that the
+ * The state of one attempt to roll back a branch, shared by phase_two.c, shapes.c,
+ * child_check.c, guard.c and generation.c. If the branch has no undo record, the last one checks that the
  * undo table is still the one that it wrote to. `treaty tx resolve` uses this state without
  * a resource, for the records of Seata clients.
  */
@@ -28,6 +28,8 @@ struct undoing {
 	struct buf notes; /* plan_put_notes() of the plan that is written */
 	const struct catalog_table
 		*tables; /* the record's tables in today's catalog */
+	/* After shapes_load(): references that own .tables, ended by NULL. */
+	struct shared_table **shapes;
 	/* The second strategy, after a constraint violation: see be_careful(). */
 	bool careful;
 	bool updates_first; /* the third strategy */
@@ -82,6 +84,13 @@ bool undoing_lists_table(const struct undoing *u, struct bytes schema,
 MUST_CHECK int undoing_resolve(struct undoing *u);
 /* Restores the rows, after undoing_check() has returned OK. */
 MUST_CHECK int undoing_write(struct undoing *u);
+
+/* Whether this attempt may use the cached descriptions. It may run queries. */
+bool shapes_apply(const struct undoing *u);
+/* As catalog_load_shape() for each table of .record; one that is gone stays zero. Forgets the
+ * statements that may have been prepared for another definition. shapes_release() must follow. */
+MUST_CHECK int shapes_load(struct undoing *u, struct catalog_table *out);
+void shapes_release(struct undoing *u);
 
 /* For a branch without an undo record. E_UNKNOWN unless it wrote to this undo table. */
 MUST_CHECK int generation_check(struct undoing *u);

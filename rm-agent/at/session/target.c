@@ -265,7 +265,8 @@ void targets_take_check(struct targets *t, struct target *target)
 	if (shared_facts_cover(&facts, target->source,
 			       shared_definition(target)) &&
 	    target->seen_ms && facts.true_ms > target->seen_ms) {
-		target->seen_ms = facts.true_ms;
+		target->seen_ms = target->true_ms = facts.true_ms;
+		target->ddl_count = facts.ddl_count;
 		if (!target_is_only_read(target))
 			target->full_check_ms = facts.true_ms;
 	}

@@ -64,10 +64,16 @@ struct target {
 	uint64_t full_check_ms; /* when the probe last ran; 0: not yet */
 	uint64_t
 		definition; /* MySQL: a hash of SHOW CREATE TABLE; 0: not yet */
+	uint64_t
+		shown_us; /* MySQL: when SHOW CREATE TABLE last agreed with it */
+	/* MySQL: the last stamp has proven that there was no DDL between these times; 0: none. */
+	uint64_t unchanged_since_ms, unchanged_until_ms;
 	uint64_t true_ms, ddl_count; /* MySQL: see struct shared_facts */
 	uint64_t children_ms;   /* MySQL: when no temporary table hid a child */
 	uint64_t rights_ms;     /* when .cat.rights was compared */
 	uint64_t tallied_ms[3]; /* by enum tally_counter; see tally.h */
+	uint64_t
+		excused_ms; /* the last tally in which a statement was prepared again */
 
 	bool loaded_unique;           /* what follows was read */
 	const struct unique *uniques; /* the key first */

@@ -56,6 +56,9 @@ struct my_transport {
 	void (*close)(struct my_db *m);
 };
 
+/* The result of my_stamp_test_server(). */
+enum my_stamps { MY_STAMPS_UNTESTED, MY_STAMPS_WORK, MY_STAMPS_FAIL };
+
 struct my_db {
 	struct db db;
 	const struct my_transport *transport;
@@ -72,6 +75,8 @@ struct my_db {
 	bool ours;              /* the transaction was begun by db_begin() */
 	bool rollback_on_timeout;
 	bool no_blocks; /* BEGIN NOT ATOMIC … END is not known */
+	enum my_stamps stamps;
+	uint32_t stamp_suffix; /* of the stamps' variable */
 	/* If set, called before each command, while no reply is outstanding. It may
 	 * run a query. */
 	void (*on_command)(void *ctx, struct bytes sql);

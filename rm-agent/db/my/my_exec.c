@@ -1,4 +1,5 @@
 #include "rm-agent/db/my/my.h"
+#include "rm-agent/db/my/my_stamp.h"
 
 #include <strings.h>
 
@@ -90,8 +91,8 @@ static void forget_spoiled(struct my_db *m, struct bytes sql, void *handle)
 	kept_remove(&m->db.kept, s);
 }
 
-static int exec_once(struct my_db *m, const struct db_stmt *stmt,
-		     struct arena *arena, struct db_result *out)
+static int prepare_and_run(struct my_db *m, const struct db_stmt *stmt,
+			   struct arena *arena, struct db_result *out)
 {
 	void *handle = NULL;
 	bool kept;
@@ -106,6 +107,20 @@ static int exec_once(struct my_db *m, const struct db_stmt *stmt,
 		m->transport->close_handle(m, handle);
 	else if (rc != OK)
 		forget_spoiled(m, stmt->sql, handle);
+	return rc;
+}
+
+static int exec_once(struct my_db *m, const struct db_stmt *stmt,
+		     struct arena *arena, struct db_result *out)
+{
+	int rc;
+
+	if (!my_stamp_is_due(&m->db, stmt))
+		return prepare_and_run(m, stmt, arena, out);
+	rc = my_stamp_begin(m);
+	if (rc == OK)
+		rc = prepare_and_run(m, stmt, arena, out);
+	my_stamp_end(m, stmt, rc == OK);
 	return rc;
 }
 

@@ -150,19 +150,19 @@ static const struct counted {
 	/* PostgreSQL, MariaDB, MySQL, MariaDB with libmysqlclient */
 	unsigned long trips[4];
 } counted[] = {
-	{ NULL, BY_KEY, { 2, 3, 7, 6 } },
+	{ NULL, BY_KEY, { 2, 3, 6, 6 } },
 	{ NULL,
 	  "UPDATE t SET n = 0 WHERE id = 2 AND s <> 'x#'",
-	  { 2, 3, 7, 6 } },
+	  { 2, 3, 6, 6 } },
 	{ NULL, "UPDATE t SET n = 0 WHERE id IN (1, 9#)", { 2, 4, 8, 7 } },
-	{ NULL, "DELETE FROM t WHERE id = 1 AND n > #", { 2, 3, 7, 6 } },
+	{ NULL, "DELETE FROM t WHERE id = 1 AND n > #", { 2, 3, 6, 6 } },
 	{ NULL, "INSERT INTO t VALUES (1#, 5, 'c')", { 2, 4, 6, 5 } },
 	{ NULL, "INSERT INTO g (n) VALUES (#)", { 2, 4, 6, 5 } },
-	{ NULL, "BEGIN\n" BY_KEY "\nCOMMIT", { 4, 5, 7, 7 } },
+	{ NULL, "BEGIN\n" BY_KEY "\nCOMMIT", { 4, 5, 6, 7 } },
 	{ NULL,
 	  "BEGIN\n" BY_KEY "\nINSERT INTO g (n) VALUES (#)\nCOMMIT",
-	  { 6, 8, 10, 10 } },
-	{ "SELECT 1 -- ping", BY_KEY, { 2, 3, 7, 6 } },
+	  { 6, 8, 9, 10 } },
+	{ "SELECT 1 -- ping", BY_KEY, { 2, 3, 6, 6 } },
 };
 
 static void test_statements_with_literals(void **state)

@@ -21,6 +21,7 @@ from proxy_world import ProxyWorld, with_port
 
 CONFLICT, INTERRUPTED, REFUSED = 1213, 1317, 29999
 EXPIRY_S = 1.05  # of a table's check
+STAMP = "SELECT @treaty_stamp_"  # on MySQL it can replace a probe
 IDLE_S = 10  # until a surplus connection is closed
 UPSERT = "INSERT INTO line VALUES ({}, 1, 1) ON DUPLICATE KEY UPDATE n = n + 1"
 READ_COMMITTED = "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED"
@@ -226,7 +227,10 @@ def connections_that_start_together_share_their_checks():
         late = seconds * (len(clients) + len(tables))
         scans, probes = count(texts, "_FOREIGN"), count(texts, "information_schema.TRIGGERS")
         print(f"{scans} scans, {probes} probes", flush=True)
-        return 1 <= scans <= 1 + late and len(tables) <= probes <= len(tables) + late
+        is_checked = (scans >= 1 and probes >= len(tables)) or (
+            not admin.mariadb and count(texts, STAMP) >= len(tables)
+        )
+        return is_checked and scans <= 1 + late and probes <= len(tables) + late
 
     with rolled_back(6, tables) as clients:
         write_together(clients, tables)

@@ -361,7 +361,10 @@ def readers_share_the_checks_of_a_table_and_see_its_new_key() -> None:
     alone.admin.run("SET GLOBAL general_log = OFF")
     logged = "SELECT COUNT(*) FROM mysql.general_log WHERE command_type <> 'Prepare' AND argument LIKE '%.STATISTICS%'"
     probes = int(alone.admin.run(logged).rows[0][0])
-    check("one probe in a second serves all connections", 1 <= probes <= seconds, probes)
+    stamps = int(
+        alone.admin.run(logged.replace("%.STATISTICS%", "SELECT @treaty_stamp%LIMIT 0%")).rows[0][0]
+    )  # on MySQL
+    check("one check in a second serves all connections", 1 <= max(probes, stamps) <= seconds, probes, stamps)
 
     alone.admin.run("ALTER TABLE coupon ADD UNIQUE (code)")
     holder = alone.begin(alone.holder, "UPDATE coupon SET code = 6 WHERE id = 1")

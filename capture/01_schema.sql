@@ -180,4 +180,7 @@ BEGIN
   IF pg_catalog.to_regclass('treaty_at.has_kept') IS NULL THEN -- see treaty_at.has_kept_any()
     CREATE SEQUENCE treaty_at.has_kept;
   END IF;
+  IF pg_catalog.to_regclass('treaty_at.caught') IS NULL THEN -- see treaty_at.note_conflict()
+    CREATE SEQUENCE treaty_at.caught;
+  END IF;
 END $$;

@@ -11,6 +11,8 @@
 --   treaty.voided_floor  'true' once a restore has done that (on_restored_change())
 --   treaty.default_reads  'wait' if the join has found that waits_by_default()
 --   treaty.row_lock  a query that is_free() keeps
+--   treaty.nowait    'on' while the client probes for a statement with NOWAIT
+--   treaty.reserved  how many locks reserve_values() has taken
 
 -- Each function below is the first key of an advisory lock; pg_locks shows it as `classid`.
 -- Unless its comment says otherwise, the second key is hashtext() of an xid.
@@ -64,6 +66,10 @@ LANGUAGE sql IMMUTABLE AS $$ SELECT 7114 $$;
 -- Held by an agent while it ends a wait in await_row(). The second key is the waiter's pid.
 CREATE OR REPLACE FUNCTION treaty_at.victim_lock(has_ended boolean) RETURNS int
 LANGUAGE sql IMMUTABLE AS $$ SELECT 7115 + has_ended::int $$;
+
+-- Held by each session that is inserting a unique value. The second key is the high half of its `freed` lock.
+CREATE OR REPLACE FUNCTION treaty_at.new_value_lock() RETURNS int
+LANGUAGE sql IMMUTABLE AS $$ SELECT 7117 $$;
 
 -- The session's global transaction, or ''. Other functions call this value `me`.
 CREATE OR REPLACE FUNCTION treaty_at.current_xid() RETURNS text LANGUAGE sql STABLE AS $$

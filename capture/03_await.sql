@@ -68,9 +68,19 @@ BEGIN
   INTO holder_rolls_back, blocks_holder, blocks_other;
 END $$;
 
+-- Whether the waiting statement has NOWAIT. No plan shows that, so a client that probes says so.
+CREATE OR REPLACE FUNCTION treaty_at.has_nowait() RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+  callers text; -- with the text of a function's statement
+BEGIN
+  GET DIAGNOSTICS callers = PG_CONTEXT;
+  RETURN current_setting('treaty.nowait', true) IS NOT DISTINCT FROM 'on' OR treaty_at.is_hooked()
+    AND concat(current_query(), ';', callers) ~* (treaty_at.locking_clause_pattern() || $re$[^;']*\mnowait\M$re$);
+END $$;
+
 -- The error of a wait that has given up; `reasons` are those of reasons_to_give_way(). Agents read
 -- the holder from the detail, and the row from the schema, table and column fields; the last has
--- its key, if the caller may see that. The client packages compare the hint, and queue for the row
+-- its key, if the caller may see that. The client packages compare the hints, and queue for the row
 -- whose name is in the constraint field.
 CREATE OR REPLACE FUNCTION treaty_at.raise_row_conflict(
   holder text, rel regclass, need bigint, row_name text, why text, advice text, is_job boolean,
@@ -83,6 +93,7 @@ DECLARE
   key text;
 BEGIN
   PERFORM treaty_at.count_one('treaty_at.conflicts');
+  PERFORM treaty_at.note_conflict();
   SELECT treaty_at.names_of(c.rel), coalesce(c.new_key, c.old_key) INTO names, key
   FROM treaty_at.change c
   WHERE c.lock = need AND c.xid = holder AND treaty_at.may_see_keys(c.rel) LIMIT 1;
@@ -97,7 +108,8 @@ BEGIN
       DETAIL = 'Holder: ' || holder,
       SCHEMA = coalesce(names[1], ''), TABLE = coalesce(names[2], ''), COLUMN = coalesce(key, ''),
       CONSTRAINT = CASE WHEN is_hung THEN '' ELSE coalesce(row_name, '') END,
-      HINT = CASE WHEN NOT is_hung
+      HINT = CASE WHEN treaty_at.has_nowait() THEN 'NOWAIT does not wait for the holder.'
+                  WHEN NOT is_hung
                        AND (reasons.holder_rolls_back OR reasons.blocks_holder OR reasons.blocks_other)
                   THEN treaty_at.retry_hint()
                   ELSE 'The holder must end first.' END;
@@ -146,6 +158,7 @@ DECLARE
   row_name text;
   held_since timestamptz;
   is_announced boolean := false;
+  is_nowait boolean;
   has_checked_own boolean := false;
   backoff_s float := 0.002;
   reasons record;
@@ -165,6 +178,7 @@ BEGIN
       PERFORM treaty_at.announce_row(need);
       PERFORM treaty_at.announce_wait(holder, rel);
       is_announced := true;
+      is_nowait := me <> '' AND treaty_at.has_nowait();
     END IF;
     IF row_name IS NULL AND me <> '' THEN
       SELECT * INTO row_name, held_since FROM treaty_at.held_row(holder, rel, need);
@@ -181,7 +195,7 @@ BEGIN
       PERFORM treaty_at.refuse_own_holder(holder, rel, need);
       has_checked_own := true;
     END IF;
-    timed_out := clock_timestamp() > started + lock_timeout;
+    timed_out := is_nowait OR clock_timestamp() > started + lock_timeout;
     IF me <> '' AND clock_timestamp() > statement_timestamp() + interval '200ms' THEN
       verdict := treaty_at.own_verdict();
     END IF;
@@ -190,6 +204,7 @@ BEGIN
         ' while this statement waited for a lock; roll back', me USING ERRCODE = 'invalid_transaction_state';
     END IF;
     why := CASE
+      WHEN is_nowait THEN 'and the statement has NOWAIT'
       WHEN reasons.holder_rolls_back THEN 'which is rolling back'
       WHEN reasons.blocks_holder THEN 'which in turn waits for this session'
       WHEN reasons.blocks_other THEN 'and another global transaction waits for this session'

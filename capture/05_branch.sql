@@ -115,8 +115,7 @@ BEGIN
       ignored := pg_catalog.set_config('treaty.default_reads', 'wait', true);
     END IF;
     IF treaty_at.reads_setting() <> '' THEN
-      ignored := CASE WHEN treaty_at.reads_wait() THEN -- for treaty_at.after_text()
-        pg_catalog.set_config('treaty.since', pg_catalog.pg_current_snapshot()::text, true) END;
+      ignored := CASE WHEN treaty_at.reads_wait() THEN treaty_at.renew_since() END;
     ELSIF treaty_at.settings() -> 'service_roles' ? session_user::text THEN
       PERFORM treaty_at.refuse_old_session(xid);
     END IF;

@@ -151,6 +151,8 @@ DECLARE
   sees_keys boolean;
   ignored text;
 BEGIN
+  ignored := treaty_at.settle_routines(is_last => true);
+
   -- 1. Refuse a write without an image. From here on, record() refuses every write.
   IF current_setting('treaty.xid', true) IS DISTINCT FROM me THEN
     RAISE 'refused: treaty.xid was changed or reset in a local transaction of %, so a write may'

@@ -148,6 +148,8 @@ BEGIN
   FROM pg_event_trigger_ddl_commands();
   PERFORM treaty_at.enrol_related(tables);
   PERFORM treaty_at.guard_neighbours(tables);
+  PERFORM treaty_at.notice_routines(ARRAY(SELECT objid FROM pg_event_trigger_ddl_commands()
+                                          WHERE classid = 'pg_proc'::regclass));
 
   FOR rel IN SELECT oid FROM pg_class WHERE oid = ANY (tables) AND TG_TAG LIKE 'CREATE TABLE%'
                AND treaty_at.treatment(oid) = 'captured' AND NOT treaty_at.is_captured(oid) LOOP

@@ -39,6 +39,7 @@ LANGUAGE plpgsql AS $$
 DECLARE
   has_claims boolean;
   all_sealed boolean;
+  kept text[];
   ignored text;
 BEGIN
   -- undo() sets treaty.internal, and has kept its images.
@@ -46,11 +47,15 @@ BEGIN
                        AND current_setting('treaty.internal', true) IS DISTINCT FROM 'true'
                   THEN treaty_at.keep_branches(xids) END;
   -- Every commit runs this, and one statement costs less than two.
-  WITH changes AS (DELETE FROM treaty_at.change WHERE xid = ANY (xids) RETURNING lock, old_key),
+  WITH changes AS (DELETE FROM treaty_at.change WHERE xid = ANY (xids) RETURNING xid, lock, old_key, place),
        branches AS (DELETE FROM treaty_at.branch WHERE xid = ANY (xids) RETURNING sealed)
   SELECT EXISTS (SELECT FROM changes WHERE treaty_at.has_claim(lock) OR treaty_at.is_kept(old_key)),
-         NOT EXISTS (SELECT FROM branches WHERE NOT sealed)
-  INTO has_claims, all_sealed;
+         NOT EXISTS (SELECT FROM branches WHERE NOT sealed),
+         ARRAY(SELECT concat_ws(' ', xid, lock, place IS NOT NULL) FROM changes WHERE treaty_at.is_kept(old_key))
+  INTO has_claims, all_sealed, kept;
+  IF kept <> '{}' AND treaty_at.keeps_former_rows() THEN
+    PERFORM treaty_at.note_released(kept);
+  END IF;
   IF has_claims THEN
     DELETE FROM treaty_at.claim WHERE xid = ANY (xids);
   END IF;

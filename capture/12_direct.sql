@@ -113,6 +113,9 @@ END $$;
 CREATE OR REPLACE FUNCTION treaty_at.join(xid text, seal boolean DEFAULT false) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
+  IF xid <> '' AND treaty_at.may_be_lax_member() THEN
+    PERFORM treaty_at.refuse_lax_member(xid);
+  END IF;
   -- After a LOCK TABLE, enter() must restore the name.
   IF seal AND treaty_at.is_native()
      AND NOT starts_with(current_setting('application_name'), 'treaty lock ') THEN
@@ -174,6 +177,7 @@ DECLARE
   body text;
 BEGIN
   IF treaty_at.is_native() THEN
+    body := treaty_at.settle_routines(is_last => true);
     body := treaty_at.native(treaty_at.version(), 'seal', me);
     IF body IS NOT NULL THEN
       RETURN nullif(body, '');
@@ -250,5 +254,8 @@ END $$;
 CREATE OR REPLACE FUNCTION treaty_at.seal_wrapped(me text) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
+  IF treaty_at.may_be_lax_member() THEN
+    PERFORM treaty_at.refuse_lax_member(me);
+  END IF;
   RETURN treaty_at.close_and_describe(me);
 END $$;

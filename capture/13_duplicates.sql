@@ -3,6 +3,9 @@
 -- A row that ON CONFLICT skips fires no AFTER trigger. So a BEFORE trigger waits for the duplicates
 -- that it can see, and leaves a note. The next row, or the end of the statement, reads that note.
 -- If the row was skipped for a duplicate that was not committed yet, it waits then.
+--
+-- Without ON CONFLICT, such a duplicate is an error, and no trigger follows. So the BEFORE trigger also waits
+-- for a rival's local commit, by an advisory lock on each new value.
 
 -- Reads a value of a base type from its text. NULL if that could run the application's code, as a
 -- domain's check or a cast to the application's own type would.
@@ -223,6 +226,46 @@ BEGIN
   RETURN holder IS NOT NULL AND NOT treaty_at.has_old_snapshot();
 END $$;
 
+-- An array of the `freed` locks of the new row's values in the unique indexes that can be searched.
+CREATE OR REPLACE FUNCTION treaty_at.new_values_sql(rel regclass) RETURNS text LANGUAGE plpgsql AS $$
+BEGIN
+  RETURN format('ARRAY[%s]::bigint[]', array_to_string(ARRAY(
+    SELECT CASE WHEN g.definitions IS NULL THEN treaty_at.index_lock_sql(i.indexrelid, 'NEW')
+      ELSE format('(SELECT %s FROM (SELECT *, %s FROM (SELECT %s OFFSET 0) t OFFSET 0) t)',
+                  treaty_at.index_lock_sql(i.indexrelid, 't'), g.definitions,
+                  treaty_at.list_sql('NEW', treaty_at.input_columns(i))) END COLLATE "C"
+    FROM treaty_at.unique_indexes(rel) i,
+      LATERAL (SELECT string_agg(definition, ', ' ORDER BY name) FROM treaty_at.generated_columns(i)) g (definitions)
+    WHERE i.indisunique AND treaty_at.is_searchable(i) ORDER BY 1), ', '));
+END $$;
+
+-- Waits until no other local transaction is inserting one of these values, and keeps later ones out. Returns
+-- whether a search with the snapshot `seen` may be outdated. The server's table of locks is small, so a local
+-- transaction does this only for its first values.
+CREATE OR REPLACE FUNCTION treaty_at.reserve_values(rel regclass, locks bigint[], seen text) RETURNS boolean
+LANGUAGE plpgsql AS $$
+DECLARE
+  reserved_max CONSTANT int := 32;
+  reserved int := coalesce(nullif(current_setting('treaty.reserved', true), ''), '0');
+  lock bigint;
+  ignored text;
+BEGIN
+  IF reserved >= reserved_max THEN
+    RETURN false;
+  END IF;
+  FOREACH lock IN ARRAY locks LOOP
+    CONTINUE WHEN pg_try_advisory_xact_lock(treaty_at.new_value_lock(), (lock >> 32)::int) IS NOT FALSE;
+    PERFORM pg_advisory_xact_lock(treaty_at.new_value_lock(), (lock >> 32)::int);
+    IF treaty_at.has_old_snapshot() THEN
+      PERFORM treaty_at.note_conflict();
+      RAISE 'another global transaction was inserting the same value into %, and this snapshot cannot see its'
+        ' outcome; roll back and try again', rel USING ERRCODE = 'serialization_failure', HINT = treaty_at.retry_hint();
+    END IF;
+  END LOOP;
+  ignored := set_config('treaty.reserved', (reserved + cardinality(locks))::text, true);
+  RETURN pg_current_snapshot()::text <> seen;
+END $$;
+
 -- The setting that has the note. The partitions of a table share it.
 CREATE OR REPLACE FUNCTION treaty_at.note_name(rel oid) RETURNS text LANGUAGE sql STABLE AS $$
   SELECT 'treaty.insert_' || coalesce(pg_catalog.pg_partition_root(rel)::oid, rel)::text
@@ -286,11 +329,17 @@ DECLARE
     CASE WHEN treaty_at.keeps_former_rows() AND treaty_at.reads_setting() = 'wait'
          THEN {sought_keys} END);
   holders text[];
+  seen text := pg_current_snapshot();
+  locks bigint[];
   search_failed boolean;
   ignored boolean;
 BEGIN
-  -- Wait until this row's visible duplicates are decided.
+  -- Wait until this row's duplicates are visible, and decided.
   WHILE skipped IS NOT NULL AND treaty_at.admin_can_read(TG_RELID) LOOP{search}
+    IF holders IS NULL AND locks IS NOT NULL AND treaty_at.reserve_values(TG_RELID, locks, seen) THEN
+      seen := NULL;
+      CONTINUE;
+    END IF;
     EXIT WHEN holders IS NULL OR NOT treaty_at.await_duplicates(TG_RELID, holders);
   END LOOP;
   ignored := treaty_at.leave_note(TG_RELID, skipped, CASE WHEN holders IS NULL THEN ARRAY[
@@ -301,11 +350,13 @@ END $sql$;
   column_text CONSTANT text :=
     $sql$, CASE num_nulls(NEW.{name}) WHEN 0 THEN format('%s', NEW.{name}) END$sql$;
   search CONSTANT text := $sql$
-    holders := ({duplicates});$sql$;
+    holders := ({duplicates});
+    locks := CASE WHEN seen IS NOT NULL THEN {new_values} END;$sql$;
   -- This costs a subtransaction, which plain columns do not need.
   guarded_search CONSTANT text := $sql$
     BEGIN
       holders := ({duplicates});
+      locks := CASE WHEN seen IS NOT NULL THEN {new_values} END;
     EXCEPTION WHEN OTHERS THEN
       IF NOT treaty_at.is_bad_value(SQLSTATE) THEN
         RAISE;
@@ -325,7 +376,8 @@ BEGIN
     'searches_all', searches_all::text,
     'sought_keys', treaty_at.sought_keys_sql(rel),
     'search', treaty_at.fill(CASE WHEN can_fail THEN guarded_search ELSE search END,
-      'duplicates', treaty_at.duplicates_sql(rel, treaty_at.list_sql('NEW', columns))),
+      'duplicates', treaty_at.duplicates_sql(rel, treaty_at.list_sql('NEW', columns)),
+      'new_values', treaty_at.new_values_sql(rel)),
     'image', format('treaty_at.image(%s)', treaty_at.row_sql(rel, 'NEW')),
     'column_texts', (SELECT string_agg(treaty_at.fill(column_text, 'name', quote_ident(c)), '')
                      FROM unnest(columns) c));
@@ -421,6 +473,7 @@ BEGIN
   END IF;
   -- The duplicate is gone, or cannot be looked up. Only a rollback makes the skip wrong.
   IF treaty_at.rollback_count() <> rollbacks_before THEN
+    PERFORM treaty_at.note_conflict();
     RAISE 'a row of % was skipped for a duplicate that may have been rolled back since%;'
       ' roll back and try again', target::regclass,
       CASE WHEN treaty_at.finds_all_duplicates(target) THEN ''
@@ -442,7 +495,7 @@ DECLARE
   note text := treaty_at.note_name(TG_RELID);
   skipped boolean;
   waits_blindly boolean;
-  ignored text;
+  ignored text := CASE WHEN treaty_at.has_routines() AND NOT treaty_at.is_hooked() THEN treaty_at.note_insert(TG_RELID) END;
 BEGIN
   IF coalesce(current_setting(note, true), '') = '' THEN
     RETURN NULL;

@@ -50,15 +50,24 @@ RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_
 SET enable_seqscan = off AS $$
 DECLARE
   me text := treaty_at.current_xid();
-  holder text;
-  ignored text;
 BEGIN
+  -- A SECURITY DEFINER function can lock rows that its caller cannot.
   IF me = '' OR treaty_at.branch_state() = 'sealed' OR NOT (
        has_any_column_privilege(treaty_at.caller(), target, 'UPDATE')
-       OR has_any_column_privilege(treaty_at.caller(), pg_partition_root(target), 'UPDATE') IS TRUE) THEN
+       OR has_any_column_privilege(treaty_at.caller(), pg_partition_root(target), 'UPDATE') IS TRUE
+       OR target = ANY (treaty_at.row_locked_tables())) THEN
     RAISE 'only an open branch that may update % can keep a lock on its rows', target
       USING ERRCODE = 'insufficient_privilege';
   END IF;
+  PERFORM treaty_at.store_kept_lock(me, target, need, key, exclusive_at);
+END $$;
+
+CREATE OR REPLACE FUNCTION treaty_at.store_kept_lock(me text, target regclass, need bigint, key text, exclusive_at tid)
+RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  holder text;
+  ignored text;
+BEGIN
   LOOP
     SELECT c.xid INTO holder FROM treaty_at.change c
     WHERE c.lock = need AND c.xid <> me AND treaty_at.is_kept(c.old_key) AND treaty_at.is_live(c.xmax)
@@ -172,6 +181,73 @@ BEGIN
       PERFORM treaty_at.keep_found(searches -> k, texts, key_share);
     END LOOP;
   END LOOP;
+END $$;
+
+-- Keeps the session's advisory locks, apart from capture's own, as locks on rows of pg_locks. Their keys are
+-- the arguments of the function that took them. If code may have run on behind a lock since the snapshot
+-- `seen`, a wait for its holder comes too late, and is a conflict.
+CREATE OR REPLACE FUNCTION treaty_at.keep_advisory_locks(seen pg_snapshot) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+  me text := treaty_at.current_xid();
+  own_seen text := coalesce(current_setting('treaty.seen', true), '');
+  held record;
+  has_checked boolean := false;
+  ignored text;
+BEGIN
+  IF me = '' OR treaty_at.branch_state() = 'sealed' OR current_setting('treaty.keeps', true) IS DISTINCT FROM 'on'
+     OR NOT treaty_at.is_on('treaty.keep_locks') THEN
+    RETURN false;
+  END IF;
+  FOR held IN
+    SELECT key, hashtextextended(key, 0) & -2 AS need, bool_or(mode = 'ExclusiveLock') AS is_exclusive
+    FROM pg_lock_status(), LATERAL (SELECT CASE objsubid
+      WHEN 1 THEN format('(%s)', classid::bigint << 32 | objid::bigint)
+      ELSE format('(%s,%s)', classid::int, objid::int) END) k (key)
+    WHERE pid = pg_backend_pid() AND locktype = 'advisory'
+      AND (objsubid = 1 OR classid::bigint NOT BETWEEN treaty_at.join_lock() AND treaty_at.new_value_lock())
+    GROUP BY key
+  LOOP
+    CONTINUE WHEN pg_current_xact_id_if_assigned() IS NOT NULL AND treaty_at.keeps_exclusively(held.need) >= held.is_exclusive;
+    IF NOT has_checked AND (current_setting('transaction_read_only')::boolean
+                            OR NOT treaty_at.may_write(to_regrole(quote_ident(treaty_at.caller())))) THEN
+      RAISE 'refused: the advisory lock % cannot last until the decision of %, because this session cannot write;'
+        ' take it in one that can, or let it end earlier by SET LOCAL treaty.keep_locks = off', held.key, me
+        USING ERRCODE = 'feature_not_supported';
+    END IF;
+    has_checked := true;
+    PERFORM treaty_at.store_kept_lock(me, 'pg_locks', held.need, held.key, CASE WHEN held.is_exclusive THEN tid '(0,1)' END);
+  END LOOP;
+  IF has_checked AND seen IS NOT NULL AND treaty_at.keeps_former_rows() THEN
+    ignored := set_config('treaty.seen', seen::text, true);
+    ignored := treaty_at.require_free_since(ARRAY['pg_locks'::regclass::oid]);
+    ignored := set_config('treaty.seen', own_seen, true);
+  END IF;
+  RETURN true;
+END $$;
+
+-- Each kept lock that phase two deletes leaves a former row of the table 1. `kept` has "XID LOCK IS_EXCLUSIVE".
+CREATE OR REPLACE FUNCTION treaty_at.note_released(kept text[]) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  INSERT INTO treaty_at.former SELECT 1, pg_current_xact_id(), split_part(k, ' ', 1), substring(k, ' (.*)')
+  FROM unnest(kept) k;
+END $$;
+
+-- Fails if one of this local transaction's locks in these tables was another's at any time since treaty.seen.
+CREATE OR REPLACE FUNCTION treaty_at.require_free_since(tables oid[]) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+  rival record;
+BEGIN
+  SELECT f.holder, c.rel INTO rival FROM treaty_at.former_since_seen(1) f,
+    LATERAL (SELECT * FROM treaty_at.change WHERE lock = split_part(f.image, ' ', 1)::bigint OFFSET 0) c
+  WHERE c.local_xact = pg_current_xact_id_if_assigned() AND c.rel = ANY (tables)
+    AND (c.place IS NOT NULL OR split_part(f.image, ' ', 2)::boolean) LIMIT 1;
+  IF FOUND THEN
+    RAISE 'a function has locked a row of % that the global transaction % was keeping locked, and has not waited;'
+      ' roll back and try again', rival.rel, rival.holder
+      USING ERRCODE = 'serialization_failure', DETAIL = 'Holder: ' || rival.holder, HINT = treaty_at.retry_hint();
+  END IF;
+  RETURN true;
 END $$;
 
 -- For the seal: drops the kept locks of the rows that the local transaction has also written, and gives

@@ -26,26 +26,18 @@ $$;
 -- Where a global transaction waits too little or too much.
 CREATE OR REPLACE FUNCTION treaty_at.weak_waits() RETURNS TABLE (problem text, remedy text)
 LANGUAGE sql STABLE AS $$
-  WITH code (catalog, object, namespace, name, source) AS (
-    SELECT 'pg_proc'::regclass, p.oid, p.pronamespace, format('routine %s', p.oid::regprocedure),
-           coalesce(pg_get_function_sqlbody(p.oid), p.prosrc)
-    FROM pg_catalog.pg_proc p WHERE treaty_at.is_user_object(p.oid)
-    UNION ALL
-    SELECT 'pg_class'::regclass, c.oid, c.relnamespace, format('view %s', c.oid::regclass),
-           pg_get_viewdef(c.oid)
-    FROM pg_catalog.pg_class c JOIN pg_catalog.pg_rewrite r ON r.ev_class = c.oid
-    WHERE treaty_at.is_user_object(c.oid) AND c.relkind = 'v' AND r.ev_type = '1'
-      AND r.ev_action::text LIKE '%ROWMARKCLAUSE%'
-  )
-  SELECT format('the %s locks rows, and does not wait for undecided ones', name),
-         'add "AND treaty_at.wait(alias)" to its locking reads,'
-         ' unless it always updates the rows that it locks'
-  FROM code, regexp_replace(source, E'--[^\\n]*|/\\*.*?\\*/', ' ', 'g') uncommented
-  WHERE namespace <> 'treaty_at'::regnamespace AND NOT pg_is_other_temp_schema(namespace)
-    AND uncommented ~* E'\\mfor\\s+(no\\s+key\\s+|key\\s+)?(update|share)\\M'
-    AND uncommented !~* 'treaty_at[.]wait'
-    AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend WHERE classid = catalog AND objid = object
-                      AND deptype = 'e')
+  SELECT format('the view %s locks rows, and those locks end at the local commit', c.oid::regclass),
+         'move its locking clause into the statements that read it'
+  FROM pg_catalog.pg_class c JOIN pg_catalog.pg_rewrite r ON r.ev_class = c.oid
+  WHERE treaty_at.is_user_object(c.oid) AND c.relkind = 'v' AND r.ev_type = '1'
+    AND r.ev_action::text LIKE '%ROWMARKCLAUSE%' AND treaty_at.settings() ->> 'native' IS NULL
+  UNION ALL
+  SELECT format('the routine %s locks rows, so each call scans their table to keep them locked', p.oid::regprocedure),
+         'add "AND treaty_at.wait(alias)" to its locking reads, or use the extension'
+  FROM pg_catalog.pg_proc p
+  WHERE CASE WHEN treaty_at.has_source(p) AND treaty_at.settings() ->> 'native' IS NULL THEN EXISTS (
+    SELECT FROM unnest(string_to_array(treaty_at.routine_code(p), ';')) statement
+    WHERE statement ~* treaty_at.locking_clause_pattern() AND statement !~* 'treaty_at[.]wait') END
   UNION ALL
   SELECT format('capture cannot search the index %s for duplicates,'
                 ' so an INSERT that skips a row of %s compares all its undecided rows,'
@@ -76,23 +68,6 @@ LANGUAGE sql STABLE AS $$
   WHERE g.tgname = 'treaty_capture_needs_0_5' AND i.indisunique
     AND (NOT i.indisvalid
          OR strpos(p.prosrc, quote_literal(c.relname)) = 0 AND NOT treaty_at.is_outdated(p.prosrc))
-$$;
-
--- The routines that write, and catch every error without raising it again. A conflict inside one never
--- reaches the client, so its transaction commits without that write.
-CREATE OR REPLACE FUNCTION treaty_at.swallowed_conflicts() RETURNS TABLE (problem text, remedy text)
-LANGUAGE sql STABLE AS $$
-  SELECT format('the routine %s writes and catches every error, so it can lose a write that meets an'
-                ' undecided row', p.oid::regprocedure),
-         'begin its handlers with "WHEN serialization_failure OR lock_not_available THEN RAISE;"'
-  FROM pg_catalog.pg_proc p, regexp_replace(p.prosrc, E'--[^\\n]*|/\\*.*?\\*/', ' ', 'g') uncommented
-  WHERE treaty_at.is_user_object(p.oid) AND p.pronamespace <> 'treaty_at'::regnamespace
-    AND NOT pg_is_other_temp_schema(p.pronamespace)
-    AND uncommented ~* E'\\m(insert\\s+into|update\\s[^;]*\\sset|delete\\s+from|merge\\s+into)\\M.*\\mwhen\\s+others\\M'
-    AND uncommented !~* E'\\m(serialization_failure|transaction_rollback|40001)\\M|\\mraise\\s*;'
-    AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend WHERE classid = p.tableoid AND objid = p.oid
-                      AND deptype = 'e')
-  ORDER BY 1
 $$;
 
 -- The published tables on which the server refuses UPDATE and DELETE. An application that only
@@ -334,7 +309,6 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET j
          ' or run "treaty at install --no-native"'
   FROM treaty_at.native_problem() cause WHERE cause IS NOT NULL
   UNION ALL SELECT false, * FROM treaty_at.weak_waits()
-  UNION ALL SELECT false, * FROM treaty_at.swallowed_conflicts()
   UNION ALL SELECT false, * FROM treaty_at.rollback_hazards()
   UNION ALL SELECT false, * FROM treaty_at.publication_hazards()
   UNION ALL SELECT false, * FROM treaty_at.job_queues()

@@ -171,6 +171,29 @@ BEGIN
   END IF;
 END $$;
 
+-- Whether a package's session is neither strict nor declared otherwise, in a database with service roles.
+CREATE OR REPLACE FUNCTION treaty_at.may_be_lax_member() RETURNS boolean LANGUAGE sql STABLE AS $$
+  SELECT NOT treaty_at.settings() -> 'service_roles' ? session_user::text
+     AND coalesce(pg_catalog.current_setting('treaty.strict', true), '') = ''
+     AND pg_catalog.current_setting('treaty.inherits', true) = 'on'
+$$;
+
+-- A role's settings do not reach its members, such as the logins that rotate a password. A superuser is a
+-- member only if it was made one.
+CREATE OR REPLACE FUNCTION treaty_at.refuse_lax_member(me text) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  service text;
+BEGIN
+  SELECT s INTO service FROM pg_auth_members m, jsonb_object_keys(treaty_at.settings() -> 'service_roles') s
+  WHERE m.member = to_regrole(quote_ident(session_user))
+    AND pg_has_role(m.roleid, to_regrole(quote_ident(s)), 'MEMBER');
+  IF FOUND THEN
+    RAISE 'refused: % cannot join %, because it is a member of the service role %, and is not strict itself;'
+      ' run "treaty at install" with --service-role %, and reconnect',
+      quote_ident(session_user), me, quote_ident(service), session_user USING ERRCODE = 'feature_not_supported';
+  END IF;
+END $$;
+
 -- For a join whose reads wait by default, from a client that has not promised the probes.
 CREATE OR REPLACE FUNCTION treaty_at.refuse_unaware_client() RETURNS void LANGUAGE plpgsql AS $$
 BEGIN

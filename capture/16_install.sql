@@ -221,11 +221,16 @@ BEGIN
     treaty_at.finds_nothing, treaty_at.without_case, treaty_at.names_parent_table,
     treaty_at.find_fitting, treaty_at.await_found, treaty_at.check_read_time, treaty_at.await_whole,
     treaty_at.kept_branches, treaty_at.split_holder, treaty_at.may_be_half_done, treaty_at.half_done,
-    treaty_at.half_done_anywhere, treaty_at.refuse_half_done,
+    treaty_at.half_done_anywhere, treaty_at.refuse_half_done, treaty_at.after_read_or_repeat,
+    treaty_at.has_no_effect, treaty_at.renew_since,
+    -- Routines. Their source is no secret in PostgreSQL.
+    treaty_at.has_routines, treaty_at.may_have_uses, treaty_at.uses_of_plan, treaty_at.used_tables,
+    treaty_at.routine_entry, treaty_at.note_uses, treaty_at.await_uses, treaty_at.settle_uses,
+    treaty_at.settle_routines, treaty_at.refuse_caught_conflict, treaty_at.keep_advisory_locks,
     -- The extension does only what the functions above let the caller do.
     treaty_at.native, treaty_at.is_native, treaty_at.load_native, treaty_at.native_problem,
     treaty_at.is_hooked, treaty_at.decide_for_hook, treaty_at.keep_for_hook, treaty_at.search_for_row,
-    treaty_at.await_locked_holders,
+    treaty_at.await_locked_holders, treaty_at.keep_advisory_for_hook,
     -- Reports, which show no value of a row.
     treaty_at.state, treaty_at.settings, treaty_at.version, treaty_at.has_agent,
     treaty_at.holders, treaty_at.coverage, treaty_at.problems, treaty_at.agent_problems,
@@ -258,6 +263,7 @@ BEGIN
     END IF;
   END LOOP;
   PERFORM treaty_at.configure(jsonb_build_object('format', '1.' || treaty_at.version()));
+  PERFORM treaty_at.notice_routines(ARRAY(SELECT oid FROM pg_proc WHERE treaty_at.is_user_object(oid)));
   PERFORM treaty_at.test_install();
   PERFORM treaty_at.turn_truncation_off();
   -- Last, because in an upgrade they block DDL and the global transactions' writes until the commit.

@@ -73,6 +73,13 @@ BEGIN
   RETURN true;
 END $$;
 
+-- For native/advisory.c. With `has_snapshot`, a statement is about to run under the caller's snapshot.
+CREATE OR REPLACE FUNCTION treaty_at.keep_advisory_for_hook(has_snapshot boolean) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN treaty_at.keep_advisory_locks(CASE WHEN has_snapshot THEN pg_catalog.pg_current_snapshot() END);
+END $$;
+
 -- For native/seal.c, which runs as the admin: the kept locks of a branch that has written all their tables.
 CREATE OR REPLACE FUNCTION treaty_at.claim_for_seal(me text) RETURNS boolean
 LANGUAGE plpgsql SET enable_seqscan = off SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan

@@ -77,6 +77,7 @@ BEGIN
   PERFORM treaty_at.await_row(treaty_at.current_xid(), holder, rel, need);
   IF treaty_at.has_old_snapshot()
      OR holder IN (SELECT f.holder FROM treaty_at.former_since_seen(rel) f) THEN
+    PERFORM treaty_at.note_conflict();
     RAISE 'a row of % was changed by the global transaction %, %; roll back and try again',
       rel, holder, CASE WHEN treaty_at.has_old_snapshot()
         THEN 'whose outcome this snapshot cannot see' ELSE 'which has rolled back' END
@@ -141,6 +142,11 @@ BEGIN
     EXCEPTION WHEN serialization_failure OR lock_not_available THEN
       GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT,
         row_name = CONSTRAINT_NAME;
+      IF entry ? 'routine' THEN
+        RAISE '%; a function or trigger reads %, so the statement waits for all of its undecided rows; the extension'
+          ' would narrow that, or if this statement may see them, SET LOCAL treaty.reads = ''undecided''', SQLERRM,
+          rel::regclass USING ERRCODE = SQLSTATE, DETAIL = detail, HINT = hint, CONSTRAINT = row_name;
+      END IF;
       widened := coalesce(treaty_at.widened_by(entry -> 'plan', rel),
         CASE WHEN entry ->> 'probe' IS NULL THEN 'a condition, such as a cast, has failed on an undecided row' END);
       IF widened IS NULL THEN
@@ -217,6 +223,7 @@ DECLARE
   entry jsonb;
   seen_at timestamptz;
   may_lock boolean := coalesce(pg_catalog.strpos(plan, '"LockRows"') > 0, true);
+  has_uses boolean;
 BEGIN
   IF treaty_at.is_hooked() THEN
     RETURN treaty_at.reads_wait(); -- after true, an older client compiles the text, which saves its EXPLAIN
@@ -224,17 +231,14 @@ BEGIN
     PERFORM treaty_at.note_locking(CASE WHEN may_lock AND plan IS NOT NULL
       THEN pg_catalog.jsonb_build_object('plan', plan::jsonb) END, may_lock);
   END IF;
-  IF NOT treaty_at.reads_wait() THEN
-    RETURN false;
-  END IF;
-  entry := treaty_at.entry_of(plan::jsonb);
-  IF entry ->> 'tables' = '{}' THEN
-    RETURN false;
-  ELSIF plan IS NOT NULL THEN
+  entry := CASE WHEN treaty_at.reads_wait() THEN treaty_at.entry_of(plan::jsonb) END;
+  IF entry ->> 'tables' <> '{}' THEN
     entry := treaty_at.await_fitting(entry);
-    IF treaty_at.has_old_snapshot() THEN
-      RETURN false; -- the statement sees what the probe has seen
-    END IF;
+  END IF;
+  has_uses := CASE WHEN treaty_at.may_have_uses(plan) THEN treaty_at.await_uses(treaty_at.uses_of_plan(plan::jsonb)) END;
+  -- Under an old snapshot, the statement sees what the probe has seen.
+  IF entry IS NULL OR entry ->> 'tables' = '{}' OR plan IS NOT NULL AND treaty_at.has_old_snapshot() THEN
+    RETURN has_uses IS TRUE;
   END IF;
   seen_at := pg_catalog.clock_timestamp();
   RETURN treaty_at.note_read(entry, seen_at, pg_catalog.pg_current_snapshot());
@@ -245,7 +249,7 @@ CREATE OR REPLACE FUNCTION treaty_at.after_read() RETURNS void LANGUAGE plpgsql 
 DECLARE
   entries jsonb := nullif(pg_catalog.current_setting('treaty.plans', true), '');
   entry jsonb;
-  ignored text;
+  ignored text := treaty_at.settle_routines(is_last => false);
 BEGIN
   IF entries IS NULL THEN
     RETURN;
@@ -267,7 +271,38 @@ BEGIN
   ignored := treaty_at.check_read_time(
     pg_catalog.to_timestamp(pg_catalog.current_setting('treaty.seen_at')::float8));
   ignored := pg_catalog.set_config('treaty.plans', '', true)
-          || pg_catalog.set_config('treaty.seen', '', true);
+          || pg_catalog.set_config('treaty.seen', '', true)
+          || CASE WHEN treaty_at.has_routines() THEN treaty_at.renew_since() END;
+END $$;
+
+-- Whether a statement with this plan can run again without a trace of its first run.
+CREATE OR REPLACE FUNCTION treaty_at.has_no_effect(plan jsonb) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+BEGIN
+  RETURN NOT plan @? 'strict $.** ? (@."Node Type" == "ModifyTable" || @."Node Type" == "LockRows")'
+    AND NOT EXISTS (SELECT FROM treaty_at.names_in(treaty_at.calls_in_plan(plan), treaty_at.call_pattern()) n
+                    JOIN pg_proc ON proname = n.name WHERE provolatile = 'v');
+END $$;
+
+-- after_read() for a client that can drop the rows and take the steps again, which it must after true.
+CREATE OR REPLACE FUNCTION treaty_at.after_read_or_repeat() RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+  entries jsonb := nullif(pg_catalog.current_setting('treaty.plans', true), '');
+  hint text;
+BEGIN
+  PERFORM treaty_at.after_read();
+  RETURN false;
+EXCEPTION WHEN serialization_failure THEN
+  GET STACKED DIAGNOSTICS hint = PG_EXCEPTION_HINT;
+  IF (hint = treaty_at.retry_hint() AND pg_catalog.jsonb_array_length(entries) = 1
+      AND coalesce(pg_catalog.current_setting('treaty.uses', true), '') = ''
+      AND treaty_at.has_no_effect(CASE WHEN entries -> 0 ? 'arguments'
+        THEN treaty_at.plan_with_values(entries -> 0, entries #>> '{0,arguments}')
+        ELSE nullif(entries #> '{0,plan}', 'null') END)) IS NOT TRUE THEN
+    RAISE;
+  END IF;
+  PERFORM pg_catalog.set_config('treaty.plans', '', true), pg_catalog.set_config('treaty.seen', '', true);
+  RETURN true;
 END $$;
 
 -- An INSERT has no scan, but its constraints look for its primary key and for those of its parents.

@@ -196,7 +196,8 @@ BEGIN
     'name', 'treaty_at_probe_'
       || pg_catalog.left(pg_catalog.encode(pg_catalog.sha256(pg_catalog.textsend(query || types::text)), 'hex'), 32),
     'query', query, 'statement', statement, 'surroundings', treaty_at.surroundings(),
-    'epoch', epoch, 'searches', treaty_at.compile_lock_searches(plan, names));
+    'epoch', epoch, 'searches', treaty_at.compile_lock_searches(plan, names),
+    'uses', treaty_at.uses_of_plan(plan));
   RAISE 'compiled'; -- only a rollback releases the plan's locks
 EXCEPTION WHEN OTHERS THEN
   -- Also a busy table, row-level security, or the statement's own error, which the four steps report.

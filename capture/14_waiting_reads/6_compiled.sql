@@ -72,6 +72,11 @@ BEGIN
   IF is_clear IS NOT TRUE THEN
     is_clear := treaty_at.finds_nothing(probe, arguments);
   END IF;
+  IF is_clear AND probe -> 'uses' <> 'null' THEN
+    is_clear := pg_catalog.current_setting('treaty.reads', true) IS NOT DISTINCT FROM 'undecided'
+                OR treaty_at.contested(treaty_at.used_tables(probe -> 'uses', 'reads')) = '{}';
+    ignored := CASE WHEN is_clear THEN treaty_at.note_uses(probe -> 'uses', seen::text) END;
+  END IF;
   IF is_clear AND pg_catalog.current_setting('treaty.keeps', true) = 'on' THEN
     ignored := treaty_at.note_locking(probe - 'query' || pg_catalog.jsonb_build_object('texts', texts::text),
                                       probe -> 'searches' IS DISTINCT FROM '[]') IS NULL;
@@ -80,7 +85,7 @@ BEGIN
     RETURN 'clear';
   ELSIF is_clear THEN
     -- Without its query, a probe that the session has dropped meanwhile counts as outdated.
-    ignored := treaty_at.note_read(probe - 'query' - 'searches'
+    ignored := treaty_at.note_read(probe - 'query' - 'searches' - 'uses'
                                    || pg_catalog.jsonb_build_object('arguments', arguments),
                                    pg_catalog.statement_timestamp(), seen);
     RETURN 'clear';
@@ -95,7 +100,7 @@ LANGUAGE plpgsql AS $$
 DECLARE
   since text := coalesce(pg_catalog.current_setting('treaty.since', true), '');
   is_clear boolean;
-  ignored text := pg_catalog.set_config('treaty.since', pg_catalog.pg_current_snapshot()::text, true);
+  ignored text := treaty_at.renew_since();
 BEGIN
   IF pg_catalog.current_setting('treaty.reads', true) = 'undecided' OR treaty_at.is_hooked() THEN
     RETURN 'clear';

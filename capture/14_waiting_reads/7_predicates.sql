@@ -15,7 +15,8 @@ BEGIN
   query := format('SELECT %s FROM (SELECT ($1).*) OLD', treaty_at.row_lock_sql(rel, 'OLD'));
 END $$;
 
--- For a locking read in a function or view:
+-- For a locking read in a function or view. It waits outside global transactions too, and inside one it
+-- spares the search for the locked rows:
 --   SELECT … FROM account a WHERE id = 1 AND treaty_at.wait(a) FOR UPDATE
 CREATE OR REPLACE FUNCTION treaty_at.wait(table_row anyelement) RETURNS boolean
 LANGUAGE plpgsql STRICT SECURITY DEFINER COST 10000 SET search_path = pg_catalog, pg_temp
@@ -26,6 +27,9 @@ DECLARE
 BEGIN
   EXECUTE target.query INTO need USING table_row;
   PERFORM treaty_at.guard(treaty_at.current_xid(), target.rel, need);
+  IF treaty_at.current_xid() <> '' AND NOT treaty_at.is_hooked() THEN
+    PERFORM treaty_at.note_waited(target.rel, table_row);
+  END IF;
   RETURN true;
 END $$;
 

@@ -16,6 +16,7 @@ enum {
 	SEAL_LOCK = 7092,
 	RENAME_LOCK = 7096,
 	NUMBER_LOCK = 7110,
+	NEW_VALUE_LOCK = 7117,
 };
 
 void branch_init(void);

@@ -1,10 +1,10 @@
 #include "capture/native/hook.h"
 
+#include "capture/native/advisory.h"
 #include "capture/native/locks.h"
 #include "capture/native/reads.h"
 #include "capture/native/triggers.h"
 
-#include <access/parallel.h>
 #include <access/transam.h>
 #include <catalog/namespace.h>
 #include <nodes/nodeFuncs.h>
@@ -29,16 +29,6 @@ static void return_to(int outer_depth, bool is_failing)
 	depth = outer_depth;
 	if (depth == 0)
 		sql_raise_swallowed(is_failing);
-}
-
-static bool is_hooked(void)
-{
-	const char *hooked;
-
-	if (sql_is_running() || IsParallelWorker())
-		return false;
-	hooked = setting_value("treaty.hooked");
-	return *hooked && setting_is("treaty.xid", hooked);
 }
 
 /* As reads_wait(), which raises the errors. */
@@ -114,7 +104,6 @@ static struct query *query_of(struct walk *w)
 {
 	if (!w->q) {
 		w->q = query_new(w->desc);
-		w->q->is_nested = depth > 0;
 		w->q->shares_snapshot =
 			depth > 0 || calls_own_function(w->desc->plannedstmt);
 		w->q->decides_at_once = w->decides_at_once;
@@ -193,11 +182,13 @@ static bool start(QueryDesc *desc, int flags, int repeats)
 	bool runs = !(flags & EXEC_FLAG_EXPLAIN_ONLY) && !sql_is_running();
 	bool is_watched = runs &&
 			  (plan->relationOids || plan->parallelModeNeeded) &&
-			  is_hooked() && !is_internal(desc, flags);
+			  session_is_hooked() && !is_internal(desc, flags);
 	bool waits = is_watched && reads_wait();
 	MemoryContext previous;
 	bool must_repeat;
 
+	if (is_watched && depth > 0)
+		advisory_keep(desc->snapshot);
 	/* A function may read tables, and nothing can wait in parallel mode. */
 	if (waits && plan->parallelModeNeeded && calls_own_function(plan)) {
 		desc->plannedstmt =
@@ -277,6 +268,7 @@ static void on_run(QueryDesc *desc, RUN_PARAMETERS)
 		(next_run ? next_run : standard_ExecutorRun)(desc,
 							     RUN_ARGUMENTS);
 		check_after_run(desc);
+		advisory_keep(NULL);
 	}
 	PG_CATCH();
 	{
@@ -300,6 +292,8 @@ static void on_finish(QueryDesc *desc)
 		(next_finish ? next_finish : standard_ExecutorFinish)(desc);
 		if (desc->plannedstmt->hasModifyingCTE)
 			check_after_run(desc);
+		if (desc->operation != CMD_SELECT)
+			advisory_keep(NULL);
 	}
 	PG_CATCH();
 	{
@@ -317,7 +311,8 @@ static void await_copied_table(const CopyStmt *copy)
 {
 	Oid rel;
 
-	if (copy->is_from || !copy->relation || !is_hooked() || !reads_wait())
+	if (copy->is_from || !copy->relation || !session_is_hooked() ||
+	    !reads_wait())
 		return;
 	rel = RangeVarGetRelid(copy->relation, AccessShareLock, true);
 	if (rel)
@@ -347,6 +342,9 @@ static void on_utility(PlannedStmt *plan, const char *source, bool is_read_only,
 {
 	const Node *statement = plan->utilityStmt;
 	int outer_depth = depth, outer_declaring = declaring_depth;
+	bool runs_code = IsA(statement, CallStmt) || IsA(statement, DoStmt) ||
+			 IsA(statement, CopyStmt) ||
+			 IsA(statement, ConstraintsSetStmt);
 
 	if (IsA(statement, CopyStmt))
 		await_copied_table((CopyStmt *)statement);
@@ -359,6 +357,8 @@ static void on_utility(PlannedStmt *plan, const char *source, bool is_read_only,
 		(next_utility ? next_utility : standard_ProcessUtility)(
 			plan, source, is_read_only, context, params,
 			environment, receiver, completion);
+		if (runs_code)
+			advisory_keep(NULL);
 	}
 	PG_CATCH();
 	{

@@ -298,13 +298,12 @@ static bool has_right(Oid rel, Oid role, AclMode right)
 	return pg_class_aclcheck(rel, role, right) == ACLCHECK_OK;
 }
 
-/* A function's locks are not kept, just as without the extension. */
-static bool keeps_locks(const struct query *q)
+static bool keeps_locks(void)
 {
 	const char *wanted = setting_value("treaty.keep_locks");
 	bool is_wanted = true;
 
-	if (q->is_nested || !setting_is("treaty.keeps", "on"))
+	if (!setting_is("treaty.keeps", "on"))
 		return false;
 	if (*wanted)
 		is_wanted = DatumGetBool(
@@ -341,7 +340,7 @@ void locks_add_node(struct query *q, LockRowsState *node)
 	}
 	l->q = q;
 	l->node = node;
-	l->keeps = keeps_locks(q);
+	l->keeps = keeps_locks();
 	l->per_row = AllocSetContextCreate(
 		q->estate->es_query_cxt, "treaty lock", ALLOCSET_DEFAULT_SIZES);
 	q->lockers = lappend(q->lockers, l);

@@ -2,6 +2,7 @@
  * The library's start, and its only SQL function; see 03_native/1_switch.sql.
  */
 
+#include "capture/native/advisory.h"
 #include "capture/native/branch.h"
 #include "capture/native/hook.h"
 #include "capture/native/store.h"
@@ -70,6 +71,7 @@ void _PG_init(void)
 	triggers_init();
 	branch_init();
 	hook_init();
+	advisory_init();
 	DefineCustomIntVariable(
 		"treaty_native.version",
 		"The version of capture's functions that the library serves.",

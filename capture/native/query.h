@@ -19,7 +19,6 @@ struct query {
 	bool may_repeat;     /* it is the client's own, and has not run yet */
 	bool must_repeat; /* its snapshot lies between two branches of a holder */
 	bool is_repeated; /* so it has a newer snapshot than its caller */
-	bool is_nested;   /* in a function, trigger or procedure */
 	bool shares_snapshot; /* perhaps, with its caller or with a function that it calls */
 	bool decides_at_once; /* nothing may wait once it runs */
 	bool is_decided;      /* the probe has covered all scans */

@@ -1,5 +1,6 @@
 #include "capture/native/session.h"
 
+#include <access/parallel.h>
 #include <catalog/namespace.h>
 #include <catalog/pg_collation.h>
 #include <catalog/pg_proc.h>
@@ -45,6 +46,16 @@ uint64 session_generation(void)
 bool sql_is_running(void)
 {
 	return sql_depth > 0;
+}
+
+bool session_is_hooked(void)
+{
+	const char *hooked;
+
+	if (sql_is_running() || IsParallelWorker())
+		return false;
+	hooked = setting_value("treaty.hooked");
+	return *hooked && setting_is("treaty.xid", hooked);
 }
 
 struct function {
@@ -103,6 +114,17 @@ static NullableDatum invoke(Oid function, Snapshot snapshot, int n,
 	return result;
 }
 
+void sql_note_failure(void)
+{
+	MemoryContext previous = MemoryContextSwitchTo(failure.memory);
+
+	failure.error = NULL;
+	MemoryContextReset(failure.memory);
+	failure.error = CopyErrorData();
+	failure.statement = GetCurrentStatementStartTimestamp();
+	MemoryContextSwitchTo(previous);
+}
+
 const char *sql_call(const char *name, Snapshot snapshot, int n_arguments,
 		     const struct sql_argument *arguments)
 {
@@ -125,12 +147,8 @@ const char *sql_call(const char *name, Snapshot snapshot, int n_arguments,
 	}
 	PG_CATCH();
 	{
-		failure.error = NULL;
-		MemoryContextReset(failure.memory);
-		MemoryContextSwitchTo(failure.memory);
-		failure.error = CopyErrorData();
-		failure.statement = GetCurrentStatementStartTimestamp();
 		MemoryContextSwitchTo(previous);
+		sql_note_failure();
 		PG_RE_THROW();
 	}
 	PG_END_TRY();

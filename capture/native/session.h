@@ -67,8 +67,14 @@ const char *sql_call(const char *name, Snapshot snapshot, int n_arguments,
  */
 void sql_raise_swallowed(bool is_failing);
 
+/* In a PG_CATCH() block: has sql_raise_swallowed() treat its error as one of such a call. */
+void sql_note_failure(void);
+
 /* Whether the session is inside such a call. */
 bool sql_is_running(void);
+
+/* Whether the hook serves the statement that runs now; as is_hooked(). */
+bool session_is_hooked(void);
 
 #pragma GCC visibility pop
 

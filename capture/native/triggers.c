@@ -1,5 +1,6 @@
 #include "capture/native/triggers.h"
 
+#include "capture/native/branch.h"
 #include "capture/native/literal.h"
 #include "capture/native/store.h"
 
@@ -9,6 +10,8 @@
 
 /* PL/pgSQL keeps 100. Only a probe needs them, and the hook seldom calls for one. */
 enum { FORMER_IMAGES_MAX = 4, FORMER_SIZE_MAX = 2000, FORMER_MARKS_MAX = 16 };
+
+enum { RESERVED_MAX = 32 }; /* as in reserve_values() */
 
 /* One trigger of one statement. */
 struct attached {
@@ -23,9 +26,11 @@ static struct {
 	Oid marks[FORMER_MARKS_MAX];
 } former;
 
+static int n_reserved;
+
 static void on_transaction_event(XactEvent event, void *unused)
 {
-	former.n_images = former.n_marks = 0;
+	former.n_images = former.n_marks = n_reserved = 0;
 }
 
 /* A mark may be gone, and a second one is harmless. */
@@ -55,7 +60,19 @@ static Datum hand_over(FunctionCallInfo fcinfo)
 	InitFunctionCallInfoData(*call, &a->definition, 0, InvalidOid,
 				 fcinfo->context, NULL);
 	pgstat_init_function_usage(call, &usage);
-	result = FunctionCallInvoke(call);
+	PG_TRY();
+	{
+		result = FunctionCallInvoke(call);
+	}
+	PG_CATCH();
+	{
+		if (session_is_hooked() &&
+		    (geterrcode() == ERRCODE_T_R_SERIALIZATION_FAILURE ||
+		     geterrcode() == ERRCODE_LOCK_NOT_AVAILABLE))
+			sql_note_failure();
+		PG_RE_THROW();
+	}
+	PG_END_TRY();
 	pgstat_end_function_usage(&usage, true);
 	fcinfo->isnull = call->isnull;
 	return result;
@@ -324,7 +341,49 @@ static bool may_have_duplicate(Relation table, Relation index,
 	return is_found;
 }
 
-static bool may_have_duplicates(Relation table, const TupleTableSlot *row)
+/* The lock that a new value of the index needs, or NULL if only PL/pgSQL can compute it. */
+static const struct lock *freed_lock_of(const struct rules *r, Relation index)
+{
+	const FormData_pg_index *form = index->rd_index;
+
+	for (int i = 0; i < r->n_rules; i++) {
+		const struct rule *rule = &r->rules[i];
+		const struct columns *hashed = &rule->lock.columns;
+		int k = 0;
+
+		if (rule->kind != RULE_NEEDS || !rule->is_of_new ||
+		    !rule->lock.is_odd || hashed->n != form->indnkeyatts)
+			continue;
+		while (k < hashed->n &&
+		       hashed->at[k] == form->indkey.values[k] - 1)
+			k++;
+		if (k == hashed->n)
+			return &rule->lock;
+	}
+	return NULL;
+}
+
+/* As reserve_values(), for one index. False if that function must do it. */
+static bool reserve_value(const struct rules *r, Relation index,
+			  const TupleTableSlot *row)
+{
+	const struct lock *freed;
+	int64 lock;
+
+	if (n_reserved >= RESERVED_MAX)
+		return true;
+	freed = freed_lock_of(r, index);
+	if (freed && lock_compute(freed, row, &lock)) {
+		DirectFunctionCall2(pg_advisory_xact_lock_int4,
+				    Int32GetDatum(NEW_VALUE_LOCK),
+				    Int32GetDatum((int32)(lock >> 32)));
+		n_reserved++;
+	}
+	return freed != NULL;
+}
+
+static bool may_have_duplicates(const struct rules *r, Relation table,
+				const TupleTableSlot *row)
 {
 	List *oids = RelationGetIndexList(table);
 	bool is_found = false;
@@ -335,6 +394,7 @@ static bool may_have_duplicates(Relation table, const TupleTableSlot *row)
 
 		is_found = index->rd_index->indisunique &&
 			   (!index->rd_index->indisvalid ||
+			    !reserve_value(r, index, row) ||
 			    may_have_duplicate(table, index, row));
 		index_close(index, RowExclusiveLock);
 	}
@@ -381,7 +441,7 @@ static Datum before_insert(PG_FUNCTION_ARGS)
 	if (!r || !r->has_plain_indexes || r->has_generated || has_note(table))
 		return hand_over(fcinfo);
 	slot_getallattrs(event->tg_trigslot);
-	if (may_have_duplicates(table, event->tg_trigslot))
+	if (may_have_duplicates(r, table, event->tg_trigslot))
 		return hand_over(fcinfo);
 	if (session_facts()->keeps_former_rows &&
 	    !strcmp(setting_reads(), "wait") &&
@@ -394,8 +454,9 @@ static Datum after_inserts(PG_FUNCTION_ARGS)
 {
 	const TriggerData *event = (TriggerData *)fcinfo->context;
 
-	return has_note(event->tg_relation) ? hand_over(fcinfo)
-					    : PointerGetDatum(NULL);
+	if (has_note(event->tg_relation) || !*setting_value("treaty.hooked"))
+		return hand_over(fcinfo);
+	return PointerGetDatum(NULL);
 }
 
 static PGFunction function_for(const Trigger *trigger, bool is_plain_insert)

@@ -143,11 +143,15 @@ def a_write_without_the_hook_is_refused(s: Service) -> None:
         same(s.world.sql[db](f"SELECT id FROM items WHERE id = '{p}'"), [])
 
 
-def a_members_reads_wait(s: Service, hook: str) -> None:
+def a_member_must_be_named(s: Service, hook: str) -> None:
     env: dict[str, str | None] = {"POSTGRESQL_PROXY_URL": s.world.url("rotated")}
     output("psql", "-X", s.world.url("rotated"), "-c", insert(unique()))  # a member is not strict
+    p = unique()
     with service_with(s, "member", env) as member:
-        a_block_beside_a_holder_that_rolls_back_reads_the_restored_value(member, hook)
+        for mode in "auto", "commit":
+            member.run(block(sql(hook, mode, insert(p))), error=direct_cases.ANY)
+            assert member.error and "--service-role rotated" in member.error["text"], member.error
+    same(s.items(hook, p), set())
 
 
 EVERYWHERE = (
@@ -198,7 +202,7 @@ def main(build: str, language: str) -> None:
                 run(case, hook)
         if program == first:
             run(a_write_without_the_hook_is_refused)
-            run(a_members_reads_wait, next(iter(s.info["hooks"])))
+            run(a_member_must_be_named, next(iter(s.info["hooks"])))
         managed.service.kill()
     same(covered, DATABASES)
 

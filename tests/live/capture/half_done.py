@@ -127,6 +127,26 @@ def test_every_order_of_steps_with_a_compiled_probe(w):
             check(f"{form} at {places} is not refused", not is_refused, [vars(each) for each in answers])
 
 
+def test_a_read_without_an_effect_can_be_repeated(w):
+    db = database(w, SCHEMA, is_native=False)
+    reader, repeat = db.direct(), "SELECT treaty_at.after_read_or_repeat()"
+    for text, second, rows in *READS, ("SELECT sum(balance), total() FROM account", CREDIT, None):
+        for is_compiled in False, True:
+            db.root.sql(RESET)
+            join(reader, is_hooked=False)
+            reader.sql(call("before_text", compile_text(reader, text), []) if is_compiled else before(reader, text))
+            holder = hold(db, DEBIT)
+            reader.sql(text)
+            release(db, hold(db, second, holder))
+            answer = reader.attempt(repeat)
+            if rows and text.startswith("SELECT") and "FOR UPDATE" not in text:
+                again = [reader.sql(step) for step in (before(reader, text), text, repeat)]
+                check_equal(text, (answer.rows, again[1:]), ("t", [rows, "f"]))
+            else:
+                check(text, is_conflict(answer), vars(answer))
+            reader.sql("ROLLBACK")
+
+
 def test_a_role_that_sees_no_image_is_refused_only_for_its_key(w):
     db = database(w, SCHEMA, is_native=False)
     db.root.sql(f"""CREATE ROLE {db.name}_tenant; GRANT ALL ON account TO {db.name}_tenant;

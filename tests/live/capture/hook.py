@@ -180,6 +180,8 @@ def test_no_handler_hides_a_conflict(w: CaptureWorld) -> None:
         for way in (
             "SELECT ignores({})",
             "SELECT replaces({})",
+            "SELECT loses({})",
+            "SELECT passes({})",
             "INSERT INTO note VALUES (1, ignores({}))",
             "DO 'BEGIN PERFORM FROM item WHERE id = {}; EXCEPTION WHEN OTHERS THEN END'",
         ):
@@ -187,8 +189,6 @@ def test_no_handler_hides_a_conflict(w: CaptureWorld) -> None:
         join(reader, "SET LOCAL treaty.lock_wait = 0; SAVEPOINT s")
         reader.fails("SELECT ignores(1)", "40001")
         check_equal("the client's next statement", reader.sql("ROLLBACK TO s; SELECT ignores(2); ROLLBACK"), "2")
-    warned = "SELECT substring(problem, 'routine (.*) writes') FROM treaty_at.problems() WHERE problem ~ 'every error'"
-    check_equal("the warnings", db.root.sql(warned), "public.loses(integer)")
 
 
 def test_a_function_below_a_cascade_waits(w: CaptureWorld) -> None:

@@ -217,6 +217,37 @@ CREATE FUNCTION own_lower(text) RETURNS text LANGUAGE sql IMMUTABLE AS 'SELECT l
 CREATE FUNCTION fold() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.v := lower(NEW.v); RETURN NEW; END'"""
 
 
+UNRESERVED = "SET LOCAL treaty.reserved = 1000"  # as after many rows, so the server itself meets the duplicate
+
+
+def test_an_insert_fails_only_for_a_decided_duplicate(w):
+    """The rival begins before the holder's local commit."""
+    db = w.database(TYPES, managed=True, serve=False)
+    holder, rival = db.direct(), db.direct()
+    for table, held, values in DUPLICATES[:-3]:
+        if "EXCLUDE" in table or "UPDATE" in held.partition(";")[0]:
+            continue
+        holder.sql(f"DROP TABLE IF EXISTS t; CREATE TABLE {table}")
+        for level, decision in ("read committed", "undo"), ("repeatable read", "undo"), ("read committed", "release"):
+            xid = joined(holder)
+            holder.sql(held)
+            joined(rival, level)
+            waiting = rival.later(f"INSERT INTO t VALUES {values}")
+            until("the rival waits", lambda: db.root.sql(SLEEPERS) == "1")
+            holder.sql("COMMIT")
+            until(
+                "it waits for the decision",
+                lambda waiting=waiting: waiting.done() or db.root.sql(SLEEPERS + " AND wait_event = 'PgSleep'") == "1",
+            )
+            db.root.sql(f"SELECT treaty_at.{decision}('{xid}')")
+            states = ["23505"] if decision == "release" else [None, "40001"]
+            check(f"{values} in {table}, {level}, {decision}", waiting.result().state in states, vars(waiting.result()))
+            rival.sql("ROLLBACK")
+    joined(holder)
+    holder.sql("INSERT INTO t SELECT g, g FROM generate_series(2, 40) g")
+    check_equal("a large insert's locks", db.root.sql("SELECT count(*) FROM pg_locks WHERE classid = 7117"), "32")
+
+
 def test_a_skipped_insert_waits_for_its_duplicate(w):
     db = w.database(TYPES, managed=True, serve=False)
     holder, rival = db.direct(), db.direct()
@@ -227,6 +258,7 @@ def test_a_skipped_insert_waits_for_its_duplicate(w):
             xid = joined(holder)
             holder.sql(held + "; COMMIT" * (not is_open))
             joined(rival)
+            rival.sql(UNRESERVED)
             waiting = rival.later(f"INSERT INTO t VALUES {values} ON CONFLICT DO NOTHING")
             until("the rival waits", lambda waiting=waiting: waiting.done() or db.root.sql(SLEEPERS) == "1")
             if is_open:
@@ -256,6 +288,7 @@ def test_a_duplicate_that_is_gone_before_the_check_is_a_conflict(w):
     holder.sql("INSERT INTO t VALUES (1)")
     db.root.sql("SELECT pg_advisory_lock(1)")
     joined(rival)
+    rival.sql(UNRESERVED)
     waiting = rival.later(
         "INSERT INTO t SELECT g FROM generate_series(1, 2) g WHERE g = 1 OR pg_advisory_xact_lock(1) IS NULL ON CONFLICT DO NOTHING"
     )

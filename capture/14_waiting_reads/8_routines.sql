@@ -56,11 +56,15 @@ CREATE OR REPLACE FUNCTION treaty_at.has_source(p pg_proc) RETURNS boolean LANGU
   SELECT treaty_at.is_user_object(p.oid) AND p.prolang NOT IN (12, 13) AND p.pronamespace <> 'treaty_at'::regnamespace
 $$;
 
+CREATE OR REPLACE FUNCTION treaty_at.without_strings(source text) RETURNS text LANGUAGE sql IMMUTABLE AS $$
+  SELECT regexp_replace(source COLLATE "C",
+    $re$("[^"]*")|--[^\n]*|/[*](?:[^*]|[*]+[^*/])*[*]+/|\m[eE]'(?:[^'\\]|\\.|'')*'|'[^']*'$re$, E'\\1 ', 'g')
+$$;
+
 -- The words of a source that matter. Its comments and strings go, unless it may run a string.
 CREATE OR REPLACE FUNCTION treaty_at.code_of(source text) RETURNS text LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
-  code text := regexp_replace(source COLLATE "C",
-    $re$("[^"]*")|--[^\n]*|/[*](?:[^*]|[*]+[^*/])*[*]+/|\m[eE]'(?:[^'\\]|\\.|'')*'|'[^']*'$re$, E'\\1 ', 'g');
+  code text := treaty_at.without_strings(source);
 BEGIN
   IF code ~* $re$\mexecute\M|^\s*do\M[^$]*\Z$re$ THEN
     RETURN 'execute; ' || source;
@@ -71,7 +75,9 @@ END $$;
 CREATE OR REPLACE FUNCTION treaty_at.routine_code(p pg_proc) RETURNS text LANGUAGE sql STABLE AS $$
   SELECT treaty_at.code_of(concat(
     (SELECT 'execute; ' FROM pg_catalog.pg_language WHERE oid = p.prolang AND lanname NOT IN ('sql', 'plpgsql')),
-    coalesce(pg_get_function_sqlbody(p.oid), p.prosrc)))
+    -- Between these two calls of set_config(), a routine may see undecided rows.
+    regexp_replace(coalesce(pg_get_function_sqlbody(p.oid), p.prosrc) COLLATE "C",
+                   $re$'treaty[.]reads'\s*?,\s*?'undecided'.*?'treaty[.]reads'$re$, '', 'g')))
 $$;
 
 -- An install and each DDL call this with the routines that they may have changed.
@@ -251,7 +257,8 @@ END $$;
 -- The expressions of a plan that may call a function.
 CREATE OR REPLACE FUNCTION treaty_at.calls_in_plan(plan jsonb) RETURNS text LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
-  RETURN (SELECT string_agg(e #>> '{}', ', ') FROM jsonb_path_query(plan, 'strict $.** ? (@ like_regex "[^ (] *[(]")') e);
+  RETURN (SELECT string_agg(treaty_at.without_strings(e #>> '{}'), ', ')
+          FROM jsonb_path_query(plan, 'strict $.** ? (@ like_regex "[^ (] *[(]")') e);
 END $$;
 
 -- False if uses_of_plan() would find nothing.

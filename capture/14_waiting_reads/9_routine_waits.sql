@@ -46,7 +46,7 @@ CREATE OR REPLACE FUNCTION treaty_at.note_insert(rel regclass) RETURNS boolean L
 DECLARE
   started text := EXTRACT(epoch FROM statement_timestamp());
   noted text := coalesce(current_setting('treaty.noted', true), '');
-  query text := CASE WHEN split_part(noted, ' ', 1) <> started THEN current_query() END;
+  query text := CASE WHEN split_part(noted, ' ', 1) <> started THEN treaty_at.without_strings(current_query()) END;
 BEGIN
   IF noted = started || ' ' || rel::oid OR treaty_at.branch_state() NOT IN ('', 'written') THEN
     RETURN false;

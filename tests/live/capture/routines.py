@@ -30,10 +30,12 @@ def trigger(table, when, body, kind=""):
 
 
 READ = "SELECT balance INTO n FROM account WHERE id = 1"
+READS = "PERFORM set_config('treaty.reads', '%s', true)"
 BALANCE = function("balance_of(k int)", "RETURN (SELECT balance FROM account WHERE id = k)")
 # A schema, and a statement whose code reads the first account.
 READERS = (
     (BALANCE, "SELECT balance_of(1)"),
+    (function("f()", "; ".join([READS % "undecided", READS % "wait", READ, READS % "wait", "RETURN n"])), "SELECT f()"),
     (BALANCE, "SELECT * FROM public.balance_of (1)"),
     (BALANCE, "INSERT INTO loan VALUES (1, 2, balance_of(1))"),
     (BALANCE, "UPDATE other SET n = balance_of(1)"),
@@ -86,6 +88,7 @@ BYSTANDERS = (
         "SELECT f()",
     ),
     (BALANCE, "SELECT balance FROM account WHERE id = 2"),
+    (function("f()", f"{READS % 'undecided'}; {READ}; {READS % 'wait'}; RETURN n"), "SELECT f()"),
     (DEBIT, "SELECT debit(2)"),
     (function("f(k int)", LOCKED.format("")), "SELECT f(2)"),
     (trigger("loan", "BEFORE INSERT", "INSERT INTO log VALUES (NEW.account)"), "INSERT INTO loan VALUES (1, 2, 3)"),

@@ -15,7 +15,7 @@
 	" ELSE pg_catalog.pg_get_functiondef(p.oid) !~ ' LANGUAGE [^ ]+ (IMMUTABLE|STABLE)' END"
 
 /* $1: the function. $2, if it is there: the schema. Gives the oids of those that may write,
- * .overloads_builtin and .may_set. */
+ * .overloads_builtin, .may_set and .locks. */
 #define ABOUT_PG(schema) \
 	"SELECT pg_catalog.string_agg(p.oid::pg_catalog.text, ',') FILTER (WHERE" \
 	" CASE WHEN " BUILT_IN " THEN p.proname IN (" PG_WRITING_BUILTINS ")" \
@@ -25,7 +25,8 @@
 	" AND d.classid = 'pg_catalog.pg_proc'::pg_catalog.regclass" \
 	" AND e.extname IN (" PG_HARMLESS_EXTENSIONS ")) END)," \
 	" pg_catalog.bool_or(" BUILT_IN "), pg_catalog.bool_or(CASE WHEN " BUILT_IN \
-	" THEN p.proname = 'set_config' ELSE p.probin IS NULL END)" \
+	" THEN p.proname = 'set_config' ELSE p.probin IS NULL END)," \
+	" pg_catalog.bool_or(p.prosrc ~* 'pg_(try_)?advisory_(xact_)?lock')" \
 	" FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace" \
 	" WHERE p.proname = $1::pg_catalog.text::pg_catalog.name AND n.nspname = " schema
 
@@ -78,6 +79,8 @@ int function_look_up(struct db *db, const struct sql_call *call,
 	out->may_set = pg && bytes_equal(db_value(&r, 0, 2).data, BYTES("t"));
 	if (out->stored)
 		rc = function_search_reads(&s, call, &out->reads);
+	out->locks =
+		pg ? bytes_equal(db_value(&r, 0, 3).data, BYTES("t")) : s.locks;
 	if (rc != OK || !out->may_write || !call->common)
 		return rc;
 	buf_init(&s.functions, &arena->as_mem);

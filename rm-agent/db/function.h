@@ -30,6 +30,7 @@ enum function_reads {
 struct function_facts {
 	enum function_reads reads;
 	bool may_write;
+	bool locks; /* it takes an advisory lock, or on MySQL has a locking read or GET_LOCK() */
 	bool stored;            /* MySQL: it is a stored function */
 	bool overloads_builtin; /* PostgreSQL: one of them is built in */
 	bool may_set; /* PostgreSQL: one may change the session's settings */

@@ -242,6 +242,18 @@ static bool token_spells(struct bytes text, const struct token *t,
 	       strncasecmp((const char *)text.data + t->at, word, t->len) == 0;
 }
 
+/* Whether the token ends FOR UPDATE, FOR SHARE, SHARE MODE or GET_LOCK(. It is not the first. */
+static bool takes_lock(struct bytes body, const struct token *t)
+{
+	if (t->kind == T_LEFT)
+		return token_spells(body, t - 1, "GET_LOCK");
+	if (token_spells(body, t - 1, "FOR"))
+		return token_spells(body, t, "UPDATE") ||
+		       token_spells(body, t, "SHARE");
+	return token_spells(body, t - 1, "SHARE") &&
+	       token_spells(body, t, "MODE");
+}
+
 static int classify_body(struct function_search *s, struct bytes body,
 			 enum function_reads *reads)
 {
@@ -267,6 +279,7 @@ static int classify_body(struct function_search *s, struct bytes body,
 		locks |= token_spells(body, t, "UPDATE") ||
 			 token_spells(body, t, "SHARE") ||
 			 token_spells(body, t, "INSERT");
+		s->locks |= i > 0 && takes_lock(body, t);
 		if (t->kind != T_SEMICOLON)
 			continue;
 		if (has_table)
@@ -303,11 +316,14 @@ static int search_reads_my(struct function_search *s, struct bytes schema,
 		raise_reads(reads, FUNCTION_READS_UNKNOWN);
 		return rc == E_NOMEM ? rc : OK;
 	}
-	for (size_t i = 0;
-	     rc == OK && i < routine.n_calls && *reads < FUNCTION_READS_UNKNOWN;
-	     i++)
-		rc = search_reads_my(s, db_value(&r, 0, 2).data,
-				     &routine.calls[i], depth + 1, reads);
+	for (size_t i = 0; rc == OK && i < routine.n_calls; i++) {
+		enum function_reads ignored = FUNCTION_READS_UNKNOWN;
+
+		rc = search_reads_my(
+			s, db_value(&r, 0, 2).data, &routine.calls[i],
+			depth + 1,
+			*reads < FUNCTION_READS_UNKNOWN ? reads : &ignored);
+	}
 	return rc;
 }
 
@@ -391,6 +407,10 @@ static int search_view_my(struct function_search *s,
 		if (st->calls[i].name.quoted)
 			rc = search_function_my(s, names[0], &st->calls[i],
 						true, 0);
+		else
+			s->locks |=
+				sql_same_name(SQL_MYSQL, st->calls[i].name.text,
+					      BYTES("get_lock"));
 	for (size_t i = 0; rc == OK && !s->found && i < st->n_reads; i++)
 		rc = search_relation_my(s,
 					st->reads[i].schema.text.len

@@ -30,6 +30,7 @@ struct function_search {
 	struct bytes schema, name;
 	enum function_reads
 		reads;     /* MySQL: of the functions that a view calls */
+	bool locks;        /* MySQL: see function_facts */
 	bool calls_stored; /* MySQL: a view calls a stored function */
 	struct bytes view_schema; /* MySQL: of the view that was asked about */
 	/* PostgreSQL: the oids that the result depends on, each behind a comma.

@@ -69,7 +69,7 @@ add_test(NAME mysql/cli_purge
                  $<TARGET_FILE:trouble>)
 set_tests_properties(mysql/cli_purge PROPERTIES LABELS extra TIMEOUT 600
                      ENVIRONMENT "SERVERS_MARIADB=mysql;SERVERS_POSTGRESQL=postgresql18")
-foreach(script cli_doctor proxy_ddl proxy_deadlocks_my proxy_dumps proxy_stamps_my
+foreach(script cli_doctor proxy_ddl proxy_deadlocks_my proxy_dumps proxy_locks proxy_stamps_my
                proxy_wait_keys)
   add_test(NAME mysql/${script}
            COMMAND ${Python3_EXECUTABLE} ${scripts}/${script}.py ${treaty_SOURCE_DIR}

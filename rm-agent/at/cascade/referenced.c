@@ -41,16 +41,6 @@ static bool has_self_reference(const struct work *w)
 	return false;
 }
 
-static bool changes_value(const struct value_key *key, const struct row *a,
-			  const struct row *b)
-{
-	for (size_t i = 0; i < key->n; i++)
-		if (!value_equal(a->values[key->parts[i].column],
-				 b->values[key->parts[i].column]))
-			return true;
-	return false;
-}
-
 /* Values are compared by their lock keys, which follow the column's collation. */
 struct changed_values {
 	struct lock_keys keys;
@@ -69,7 +59,7 @@ static int visit_row(struct work *w, struct changed_values *changed,
 	for (size_t i = 0; rc == OK && i < t->n_values; i++) {
 		const struct value_key *key = &t->values[i];
 
-		if (key->role != role || !changes_value(key, row, other))
+		if (key->role != role || !value_key_differs(key, row, other))
 			continue;
 		rc = value_key_put(&changed->key, changed->keys.resource, t,
 				   key, row);

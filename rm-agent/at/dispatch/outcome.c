@@ -43,6 +43,8 @@ static void note_failure(struct treaty_at *at, struct treaty_tx *tx,
 	const struct db_error *e = db_error(at->db);
 	const uint64_t hash = is_commit ? 0 : statement_hash(run);
 
+	if (at->error.is_nowait)
+		return;
 	if (rc == E_UNKNOWN)
 		scope_note_loss(tx, treaty_last_error());
 	else if (by_database && db_error_is_conflict(e))

@@ -6,6 +6,7 @@
 #include "rm-agent/at/mysql/isolation.h"
 #include "rm-agent/at/postgres/audit.h"
 #include "rm-agent/at/protect/outside.h"
+#include "rm-agent/at/session/kept_locks.h"
 #include "rm-agent/at/shape/shape.h"
 #include "rm-agent/at/text/glance.h"
 #include "rm-agent/at/wrap.h"
@@ -169,8 +170,9 @@ struct at_gate_error at_gate_error(struct at_gate *g)
 				      : in_proxy_terms(g, e->shown.message);
 		out.fields = buf_bytes(&e->fields);
 		out.row = buf_bytes(&e->row);
-		out.conflict = e->holder[0] && !e->sqlstate[0];
-		if (out.conflict && e->statement_only)
+		out.conflict =
+			e->holder[0] && (!e->sqlstate[0] || e->statement_only);
+		if (out.conflict && e->statement_only && !out.number)
 			out.number = MYSQL_LOCK_TIMEOUT;
 		out.lost = db_state(g->at->db) == DB_GONE;
 	}
@@ -437,7 +439,8 @@ static int route_outside(struct at_gate *g, const struct sql_script *script,
 	at->outside_has_locks = at->dialect == DIALECT_MYSQL
 					? g->passed.queries.len > 0
 					: g->passed.locked;
-	checked |= db_state(at->db) == DB_FAILED;
+	checked |=
+		db_state(at->db) == DB_FAILED || kept_locks_are_named(script);
 	for (size_t i = 0; !checked && i < script->n_statements; i++) {
 		const struct sql_statement *st = &script->statements[i];
 		enum outside_check check;
@@ -520,6 +523,8 @@ static int choose_route(struct at_gate *g, struct at_gate_scope scope,
 	if (has_xid(scope) && at_lets_pass(at, script)) {
 		*route = AT_ROUTE_PASS;
 		rc = trust_check_script(at, script);
+		if (rc == OK)
+			rc = trust_check_locks(at, g->tx);
 		if (rc == OK)
 			rc = BACKEND(at, after_calls, at, script, NULL);
 		if (BACKEND(at, holds_read, at))

@@ -2,7 +2,6 @@
 
 #include "base/bytes.h"
 #include "rm-agent/db/number.h"
-#include "undo/lock_keys.h"
 
 #include <stdio.h>
 
@@ -103,6 +102,40 @@ static bool is_referred_to_already(const struct catalog_table *c, size_t link)
 	return false;
 }
 
+static bool has_part(const struct value_key *key, size_t column)
+{
+	for (size_t i = 0; i < key->n; i++)
+		if (key->parts[i].column == column)
+			return true;
+	return false;
+}
+
+static bool is_referenced(const struct catalog_table *c,
+			  const struct value_key *key)
+{
+	if (key->role != ROLE_OWNS)
+		return false;
+	for (size_t i = 0; i < c->n_links; i++) {
+		const struct catalog_link *l = &c->links[i];
+		bool same = !l->refers && l->n == key->n;
+
+		for (size_t k = 0; same && k < l->n; k++)
+			same = has_part(key, l->ours[k]);
+		if (same)
+			return true;
+	}
+	return c->unseen;
+}
+
+bool value_keys_reference(const struct target *t, size_t column)
+{
+	for (size_t i = 0; i < t->n_values; i++)
+		if (t->values[i].is_referenced &&
+		    has_part(&t->values[i], column))
+			return true;
+	return false;
+}
+
 int value_keys_load(struct target *t)
 {
 	const struct catalog_table *c = &t->cat;
@@ -128,6 +161,8 @@ int value_keys_load(struct target *t)
 	}
 	for (size_t i = 0; rc == OK && i < c->n_rules; i++)
 		rc = add_rule(t, &c->rules[i]);
+	for (size_t i = 0; i < t->n_values; i++)
+		t->values[i].is_referenced = is_referenced(c, &t->values[i]);
 	if (rc != OK)
 		t->values = NULL;
 	return rc;
@@ -315,4 +350,46 @@ int value_key_put_label(struct buf *out, struct bytes resource,
 			const struct row *row)
 {
 	return put_key(out, resource, t, key, row, true);
+}
+
+bool value_key_differs(const struct value_key *key, const struct row *a,
+		       const struct row *b)
+{
+	for (size_t i = 0; i < key->n; i++)
+		if (!value_equal(a->values[key->parts[i].column],
+				 b->values[key->parts[i].column]))
+			return true;
+	return false;
+}
+
+int value_keys_add(struct lock_keys *k, const struct target *t,
+		   const struct row *row, const struct row *other,
+		   enum value_role role)
+{
+	struct buf key, label;
+	int rc = OK;
+
+	buf_init(&key, &k->arena->as_mem);
+	buf_init(&label, &k->arena->as_mem);
+	for (size_t i = 0; rc == OK && i < t->n_values; i++) {
+		const struct value_key *v = &t->values[i];
+
+		if (v->role != role ||
+		    (role == ROLE_OWNS && !v->is_referenced) ||
+		    (other && !value_key_differs(v, row, other)))
+			continue;
+		rc = value_key_put(&key, k->resource, t, v, row);
+		if (rc == OK && k->labels)
+			rc = value_key_put_label(&label, k->resource, t, v,
+						 row);
+		if (rc == OK && k->labels)
+			rc = key_labels_note(k->labels, buf_bytes(&key),
+					     buf_bytes(&label));
+		if (rc == OK)
+			rc = lock_keys_add_in(k, v->schema, buf_bytes(&key),
+					      role == ROLE_REFERS);
+		else if (rc == E_NOTFOUND)
+			rc = OK;
+	}
+	return rc;
 }

@@ -9,7 +9,7 @@
 
 #include "rm-agent/at/session/target.h"
 #include "rm-agent/db/value_rule.h"
-#include "undo/image.h"
+#include "undo/lock_keys.h"
 
 /* A constraint of a table, on its own values or on those of another table. */
 struct value_key {
@@ -21,10 +21,14 @@ struct value_key {
 	const struct value_part *parts;
 	const struct bytes *names;
 	size_t n, n_all;
+	bool is_referenced; /* by a foreign key, or perhaps by one that this user cannot see */
 };
 
 /* Fill t->values, if that was not done yet. E_NOMEM. */
 MUST_CHECK int value_keys_load(struct target *t);
+
+/* Whether the column is a part of a referenced key of t->values. */
+bool value_keys_reference(const struct target *t, size_t column);
 
 /*
  * Replace the contents of `out` by the row's key.
@@ -42,5 +46,16 @@ MUST_CHECK int value_key_put_label(struct buf *out, struct bytes resource,
 				   const struct target *t,
 				   const struct value_key *key,
 				   const struct row *row);
+
+/* Whether two rows differ in a column of the key. */
+bool value_key_differs(const struct value_key *key, const struct row *a,
+		       const struct row *b);
+
+/* Adds the row's referenced values to `k` (ROLE_OWNS), or those that it references, which are
+ * shared (ROLE_REFERS). It omits a value that `other`, which may be NULL, has too. Codes as
+ * value_key_put(), except E_NOTFOUND. */
+MUST_CHECK int value_keys_add(struct lock_keys *k, const struct target *t,
+			      const struct row *row, const struct row *other,
+			      enum value_role role);
 
 #endif

@@ -1,10 +1,14 @@
 #include "rm-agent/at/mysql/named_keys.h"
 
 #include "base/bytes.h"
+#include "base/decimal.h"
+#include "base/hex.h"
+#include "base/utf8.h"
 #include "rm-agent/at/image/side_read.h"
 #include "rm-agent/at/image/value_key.h"
 #include "rm-agent/at/mysql/snapshot.h"
 #include "rm-agent/at/text/equalities.h"
+#include "rm-agent/at/text/splits.h"
 #include "rm-agent/db/driver.h"
 #include "undo/quote.h"
 
@@ -491,13 +495,158 @@ static struct sql_span inserted_span(const struct work *w, size_t i,
 	return st->rows[i].values[place].span;
 }
 
-/* Every key that a row of the INSERT gives in full. */
-static int add_inserted_keys(struct work *w, struct equalities *e,
-			     struct lock_keys *keys)
+/* ---- duplicates ---- */
+
+#define ER_DUP_ENTRY 1062
+/* Both servers cut a longer value, and MariaDB ends it with three dots. */
+#define SHOWN_VALUE_MAX 60
+
+/* The error for a duplicate key. */
+struct duplicate {
+	struct bytes index; /* MySQL puts the table's name in front */
+	struct bytes
+		value; /* of its columns, joined by '-'; .data NULL: not shown in full */
+	const struct unique *key; /* of that index; NULL: any */
+};
+
+/* The text that ends at the last quote of *rest, which is shortened to what precedes it. */
+static struct bytes take_last_quoted(struct bytes *rest, bool from_first_quote)
+{
+	const uint8_t *end = memrchr(rest->data, '\'', rest->len),
+		      *start = NULL;
+
+	if (end)
+		start = from_first_quote ? memchr(rest->data, '\'',
+						  (size_t)(end - rest->data))
+					 : memrchr(rest->data, '\'',
+						   (size_t)(end - rest->data));
+	if (!start)
+		return (struct bytes){ 0 };
+	rest->len = (size_t)(start - rest->data);
+	return (struct bytes){ start + 1, (size_t)(end - start) - 1 };
+}
+
+/* "Duplicate entry 'value' for key 'index'", in the session's language. False for other errors. */
+static bool read_duplicate(const struct work *w, struct duplicate *out)
+{
+	const struct db_error *e = db_error(w->at->db);
+	struct bytes rest = arena_bytes(w->arena, bytes_of(e->message));
+
+	*out = (struct duplicate){ 0 };
+	if (e->native != ER_DUP_ENTRY)
+		return false;
+	if (!rest.data)
+		return true;
+	out->index = take_last_quoted(&rest, false);
+	out->value = take_last_quoted(&rest, true);
+	if (out->value.len > SHOWN_VALUE_MAX)
+		out->value.data = NULL;
+	return true;
+}
+
+static bool is_of_index(const struct duplicate *d, struct bytes name)
+{
+	const size_t start = d->index.len - name.len;
+
+	return d->index.len >= name.len &&
+	       bytes_equal(bytes_from(d->index, start), name) &&
+	       (start == 0 || d->index.data[start - 1] == '.');
+}
+
+/* Sets d->key. False if it may be of an index on expressions or prefixes, whose values name no row. */
+static bool find_duplicated_key(const struct target *t, struct duplicate *d)
+{
+	for (size_t i = 0; i < t->n_uniques; i++)
+		if (t->uniques[i].index.len &&
+		    is_of_index(d, t->uniques[i].index))
+			d->key = &t->uniques[i];
+	return d->key || (!t->odd_unique && t->n_expression_keys == 0);
+}
+
+static bool may_be_duplicated(const struct duplicate *d,
+			      const struct named_key *k)
+{
+	return !d->key || (d->key->n == k->n_columns &&
+			   memcmp(d->key->columns, k->columns,
+				  k->n_columns * sizeof *k->columns) == 0);
+}
+
+/* A column's value as the error shows it. False if that may have lost something. */
+static bool read_shown_value(const struct work *w, size_t column,
+			     struct bytes shown, struct value *out)
+{
+	const struct column *c = &w->target->table->columns[column];
+	const bool is_binary = c->class == VALUE_BYTES;
+	struct buf raw;
+
+	*out = (struct value){ VALUE_TEXT, shown };
+	if (!is_binary) /* '?' replaces a character that the message cannot have */
+		return c->class != VALUE_FLOAT && c->class != VALUE_BIT &&
+		       utf8_valid(shown) &&
+		       !memchr(shown.data, '?', shown.len) &&
+		       !memchr(shown.data, '\\', shown.len);
+	buf_init(&raw, &w->arena->as_mem);
+	while (shown.len > 0) {
+		const bool is_escape = shown.len >= 4 &&
+				       bytes_starts(shown, "\\x") &&
+				       hex_digit(shown.data[2]) >= 0 &&
+				       hex_digit(shown.data[3]) >= 0;
+
+		if (shown.data[0] >= 0x80)
+			return false;
+		buf_put_u8(&raw,
+			   is_escape ? (uint8_t)(16 * hex_digit(shown.data[2]) +
+						 hex_digit(shown.data[3]))
+				     : shown.data[0]);
+		shown = bytes_from(shown, is_escape ? 4 : 1);
+	}
+	if (bytes_starts(c->type, "binary("))
+		for (size_t n = raw.len;
+		     n < decimal_prefix(bytes_from(c->type, strlen("binary(")));
+		     n++)
+			buf_put_u8(&raw, 0);
+	*out = (struct value){ VALUE_BYTES, buf_bytes(&raw) };
+	return buf_error(&raw) == OK;
+}
+
+/* Adds each row that the error's value may mean. False if that cannot be told. */
+static bool add_shown_rows(const struct work *w, const struct duplicate *d,
+			   struct named_key *k)
+{
+	struct splits splits = { 0 };
+	int rc;
+
+	if (!d->value.data || k->n_columns > KEY_PARTS_MAX)
+		return false;
+	rc = splits_find(&splits, w->arena, d->value, "-", k->n_columns);
+	for (size_t i = 0; i < splits.n; i++) {
+		struct value row[KEY_PARTS_MAX];
+
+		for (size_t c = 0; c < k->n_columns; c++)
+			if (!read_shown_value(
+				    w, k->columns[c],
+				    splits.parts[i * k->n_columns + c],
+				    &row[c]))
+				return false;
+		add_named_row(k, row);
+	}
+	return rc == OK || rc == E_INVALID; /* then it is of another index */
+}
+
+/* Every key that a row of an INSERT gives in full. If the statement has failed for the duplicate
+ * `d` and does not give that key, the error's value. */
+static int add_written_keys(struct work *w, struct equalities *e,
+			    struct duplicate *d, struct lock_keys *keys,
+			    bool *is_unnamed)
 {
 	const size_t n_rows = w->st->source == SQL_FROM_SET ? 1 : w->st->n_rows;
 	int rc = load_keyed_target(w, &w->st->target);
 
+	if (rc == OK && d && w->target) {
+		rc = at_db_code(w->at, target_load_unique(w->target, w->at->db),
+				"reading the catalog");
+		*is_unnamed = rc == OK && !find_duplicated_key(w->target, d);
+	}
 	for (size_t u = 0;
 	     rc == OK && w->target && u <= w->target->cat.n_uniques; u++) {
 		struct named_key k;
@@ -516,13 +665,19 @@ static int add_inserted_keys(struct work *w, struct equalities *e,
 			if (c == k.n_columns)
 				add_named_row(&k, row);
 		}
+		if (d &&
+		    (n_rows == 0 || k.n_rows < n_rows ||
+		     w->st->n_upserts > 0) &&
+		    may_be_duplicated(d, &k) && !add_shown_rows(w, d, &k))
+			*is_unnamed = true;
 		rc = e->error == OK ? add_named_key(w, &k, keys)
 				    : at_no_memory(w->at);
 	}
 	return rc;
 }
 
-int named_keys_collect(const struct work *statement, uint64_t n_locked)
+int named_keys_collect(const struct work *statement, uint64_t n_locked,
+		       bool *is_unnamed)
 {
 	struct treaty_at *at = statement->at;
 	const struct sql_statement *st = statement->st;
@@ -541,19 +696,23 @@ int named_keys_collect(const struct work *statement, uint64_t n_locked)
 		 (statement->before.n_rows > 0 && local_is_open(at)) ||
 		 (st->on_conflict == SQL_CONFLICT_IGNORE &&
 		  statement->done.warnings > 0));
+	struct duplicate duplicate;
+	const bool is_duplicate = is_unnamed && statement->failed &&
+				  read_duplicate(&w, &duplicate);
 	struct lock_keys keys = { 0 };
 	struct equalities e;
 	int rc;
 
 	at->local.n_keys = 0;
-	if (n_tables == 0 && !met_rows)
+	if (n_tables == 0 && !met_rows && !is_duplicate)
 		return OK;
 	if (n_tables > 1 || st->kind == SQL_INSERT || st->kind == SQL_REPLACE)
 		n_locked = 0;
 	equalities_init(&e, st, &at->scripts.options, w.arena);
 	rc = local_lock_keys(at, w.arena, &keys) == OK ? OK : at_no_memory(at);
-	if (rc == OK && met_rows)
-		rc = add_inserted_keys(&w, &e, &keys);
+	if (rc == OK && (met_rows || is_duplicate))
+		rc = add_written_keys(&w, &e, is_duplicate ? &duplicate : NULL,
+				      &keys, is_unnamed);
 	for (size_t i = 0; rc == OK && i < n_tables; i++) {
 		struct named_key k;
 

@@ -17,8 +17,11 @@ MUST_CHECK int named_keys_detect(struct treaty_at *at,
  * Puts the lock keys of a statement that has run into at->local.keys, all shared. There are
  * none if it has one table, and names no more rows than the `n_locked` that have a check of
  * their own. E_AGAIN: waiting DDL prevents the lookup.
+ *
+ * A write that has failed for a duplicate key also names the value that the error shows.
+ * *is_unnamed, which is NULL for a read, is set if neither of them tells that value.
  */
 MUST_CHECK int named_keys_collect(const struct work *statement,
-				  uint64_t n_locked);
+				  uint64_t n_locked, bool *is_unnamed);
 
 #endif

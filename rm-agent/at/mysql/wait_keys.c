@@ -9,9 +9,6 @@
 #include "rm-agent/at/text/scan.h"
 #include "sqlparse/traits.h"
 
-#define CLOCK_DRIFT 1000 /* two clocks' rates differ by one part in so many */
-#define ROUNDING_US 3
-
 int treaty_at_wait_keys(struct treaty_at *at, bool on)
 {
 	if (!at)
@@ -126,10 +123,8 @@ static int await_keys(struct at_wait *wait, uint64_t max_ms,
 static bool undo_precedes(const struct at_wait *wait, uint64_t time_us,
 			  bool had_begun)
 {
-	const uint64_t age_us = clock_us() - time_us;
-
 	return (had_begun && wait->undo_precedes_begin) ||
-	       wait->undo_age_us > age_us + age_us / CLOCK_DRIFT + ROUNDING_US;
+	       at_undo_is_older(wait->undo_age_us, time_us);
 }
 
 static int fail_undone(const struct work *w)
@@ -156,12 +151,20 @@ int wait_keys_check_write(struct work *w, uint64_t began_us,
 				.tx = w->tx,
 				.began_ms = began_us / 1000 };
 	const bool had_begun = has_begun(at, w->tx);
+	bool is_unnamed = false;
 	int rc;
 
-	if (!keys_must_wait(at, w->tx))
+	if (!at->wait_keys || !keys_must_wait(at, w->tx))
 		return OK;
 	/* Changed rows are checked at the local commit. */
-	rc = named_keys_collect(w, w->failed ? 0 : w->done.changed);
+	rc = named_keys_collect(w, w->failed ? 0 : w->done.changed,
+				&is_unnamed);
+	/* The failed statement keeps the duplicated row locked, so no rollback has removed it yet. */
+	if (rc == OK && is_unnamed)
+		return local_keep_whole_key(at) == OK
+			       ? await_keys(&wait, at->opt.lock_wait_ms,
+					    conflict)
+			       : E_NOMEM;
 	if (rc != OK || at->local.n_keys == 0)
 		return rc;
 	/* In autocommit the caller gives the rows back first, and then waits. */
@@ -181,14 +184,14 @@ static int check_read(struct work *w, struct at_wait *wait, uint64_t began_us,
 	const bool locks = w->st->kind == SQL_SELECT_LOCK && w->st->one_table &&
 			   w->st->n_reads == 1;
 	struct agent_conflict c = { 0 };
-	int rc = named_keys_collect(w, locks ? w->done.affected : 0);
+	int rc = named_keys_collect(w, locks ? w->done.affected : 0, NULL);
 
 	*is_stale = rc == E_AGAIN;
 	if (rc != OK || at->local.n_keys == 0)
 		return rc;
 	rc = await_keys(wait, max_ms, &c);
-	if (rc == E_CONFLICT && lock_rows_nowait(w->st) && local_is_open(at))
-		return at_fail_conflict_only(at, rc, &c);
+	if (rc == E_CONFLICT && lock_rows_nowait(w->st))
+		return at_fail_nowait(at, rc, &c);
 	if (rc != OK && rc != E_AGAIN)
 		return rc;
 	if (local_is_open(at) && !locks) {

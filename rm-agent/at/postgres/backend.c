@@ -1,4 +1,5 @@
 #include "rm-agent/at/postgres/audit.h"
+#include "rm-agent/at/postgres/duplicate.h"
 #include "rm-agent/at/postgres/one_trip.h"
 #include "rm-agent/at/postgres/one_trip_sql.h"
 #include "rm-agent/at/postgres/orphans.h"
@@ -111,6 +112,7 @@ const struct backend postgres_backend = {
 	.write_in_one_trip = one_trip_write,
 	.after_write = confirm_write,
 	.before_statement = note_target,
+	.check_named_keys = duplicate_check,
 	.before_run = prepare_run,
 	.before_locking = audit_start_work,
 	.line_up = audit_line_up,

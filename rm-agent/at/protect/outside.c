@@ -129,19 +129,12 @@ static int end_conflict(const struct at_wait *wait, int rc)
 static int check_database(struct treaty_at *at, struct agent_conflict *c)
 {
 	const struct bytes resource = bytes_of(at_resource_id(at->resource));
-	struct bytes key;
-	struct buf text;
-	int rc;
+	int rc = local_keep_whole_key(at);
 
-	buf_init(&text, &at->call_arena.as_mem);
-	lock_key_put_whole(&text, resource);
-	key = buf_bytes(&text);
-	if (buf_error(&text) != OK ||
-	    local_keep_keys(at, &(struct lock_keys){ .keys = &key, .n = 1 }) !=
-		    OK)
-		return at_fail(at, E_NOMEM, "out of memory for lock keys");
-	rc = at->link.lock_check(at->link.ctx, at->outside, resource, &key, 1,
-				 0, 0, c);
+	if (rc != OK)
+		return rc;
+	rc = at->link.lock_check(at->link.ctx, at->outside, resource,
+				 at->local.keys, 1, 0, 0, c);
 	if (rc == E_VERSION)
 		return at_fail(
 			at, E_UNSUPPORTED,

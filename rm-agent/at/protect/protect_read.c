@@ -2,6 +2,8 @@
 
 #include "base/os/clock.h"
 #include "rm-agent/at/cascade/cascade.h"
+#include "rm-agent/at/image/image_read.h"
+#include "rm-agent/at/image/value_key.h"
 #include "rm-agent/at/read/lock_rows.h"
 #include "rm-agent/at/session/home.h"
 #include "rm-agent/at/session/kept_locks.h"
@@ -41,7 +43,22 @@ static int look(struct work *w, struct agent_conflict *c)
 	return rc;
 }
 
-/* The rows that an INSERT has made, and those that were in its way. */
+/* Adds the parents that the rows of w->after have got. */
+static int add_new_parents(struct work *w, struct lock_keys *k)
+{
+	const struct row **before =
+		w->target->table->n_key > 0
+			? image_pair(&w->after, &w->before, w->arena)
+			: NULL;
+	int rc = value_keys_load(w->target);
+
+	for (size_t i = 0; rc == OK && i < w->after.n_rows; i++)
+		rc = value_keys_add(k, w->target, &w->after.rows[i],
+				    before ? before[i] : NULL, ROLE_REFERS);
+	return rc;
+}
+
+/* The rows that a write has made, those that were in its way, and their new parents. */
 static int look_back(struct work *w, struct agent_conflict *c)
 {
 	struct lock_keys k = { 0 };
@@ -52,6 +69,9 @@ static int look_back(struct work *w, struct agent_conflict *c)
 		rc = lock_keys_add(&k, &w->before);
 	if (rc == OK)
 		rc = lock_keys_add_after(&k, &w->after);
+	if (rc == OK && !w->at->link.seata && w->after.n_rows > 0 &&
+	    at_checks_foreign_keys(w->at))
+		rc = add_new_parents(w, &k);
 	if (rc != OK)
 		rc = at_fail(w->at, rc, "no lock keys of the rows: %s",
 			     err_name(rc));
@@ -102,7 +122,9 @@ static uint64_t patience_ms(const struct treaty_at *at)
  */
 static int give_up(struct work *w, int rc, const struct agent_conflict *c)
 {
-	if (local_is_open(w->at) && (!w->tx || lock_rows_nowait(w->st)))
+	if (lock_rows_nowait(w->st))
+		return at_fail_nowait(w->at, rc, c);
+	if (local_is_open(w->at) && !w->tx)
 		return at_fail_conflict_only(w->at, rc, c);
 	if (local_is_open(w->at))
 		local_fail(w->at);
@@ -208,6 +230,19 @@ static int look_and_merge(struct work *w, struct agent_conflict *c)
 	return rc == OK ? work_run(w, BYTES(""), false) : rc;
 }
 
+static bool assigns_reference(const struct work *w)
+{
+	const struct catalog_table *c = &w->target->cat;
+
+	for (size_t i = 0; i < c->n_links; i++)
+		for (size_t k = 0; c->links[i].refers && k < c->links[i].n; k++)
+			if (work_assigns(w, w->st->assigns, w->st->n_assigns,
+					 c->table->columns[c->links[i].ours[k]]
+						 .name))
+				return true;
+	return false;
+}
+
 static int look_and_run(struct work *w, struct agent_conflict *c)
 {
 	int rc = work_target(w);
@@ -226,7 +261,13 @@ static int look_and_run(struct work *w, struct agent_conflict *c)
 		return insert_and_look(w, c);
 	if (rc == OK)
 		rc = look(w, c);
-	return rc == OK ? work_run(w, BYTES(""), false) : rc;
+	if (rc == OK)
+		rc = work_run(w, BYTES(""), false);
+	if (rc != OK || w->before.n_rows == 0 || w->target->table->n_key == 0 ||
+	    w->run->result.unfinished || !assigns_reference(w))
+		return rc;
+	rc = image_read_again(w->at, w->target, &w->before, &w->after);
+	return rc == OK ? look_back(w, c) : rc;
 }
 
 /* Ready for another try. */

@@ -2,8 +2,33 @@
 
 #include "base/hex.h"
 #include "rm-agent/at/image/image_read.h"
+#include "rm-agent/at/image/value_key.h"
 #include "rm-agent/db/number.h"
 #include "rm-agent/db/pg/pg.h"
+
+/* The column whose value or lock text stands at that place of an image query's select list,
+ * if the key column has a field for it; else SIZE_MAX. */
+static size_t column_of_field(const struct locked_table *locked, size_t place)
+{
+	const struct target *target = locked->target;
+	const struct table *t = target->table;
+	size_t column = place;
+
+	if (place >= t->n_columns) {
+		place -= t->n_columns;
+		for (size_t k = 0; k < t->n_key; k++)
+			if (t->columns[t->key[k]].folds && place-- == 0)
+				return t->key[k];
+		if (place >= target->n_more)
+			return SIZE_MAX;
+		column = target->more[place];
+	} else if (table_is_key(t, column)) {
+		return column;
+	}
+	return locked->bars_children && value_keys_reference(target, column)
+		       ? column
+		       : SIZE_MAX;
+}
 
 /* ---- the expression ---- */
 
@@ -65,6 +90,7 @@ void key_column_put(struct buf *out, const struct locked_table *tables,
 		    size_t n)
 {
 	const bool pg = tables[0].target->table->dialect == DIALECT_POSTGRES;
+	const char *separator = "";
 
 	if (pg)
 		buf_put_text(out,
@@ -72,15 +98,18 @@ void key_column_put(struct buf *out, const struct locked_table *tables,
 	else
 		buf_printf(out, "CAST(CONVERT(CONCAT('%c', ", KEY_COLUMN_MARK);
 	for (size_t i = 0; i < n; i++) {
-		const struct table *t = tables[i].target->table;
+		const struct target *t = tables[i].target;
 
-		for (size_t k = 0; k < t->n_key; k++) {
-			buf_put_text(out, i || k ? ", " : "");
-			put_key_field(out, &tables[i], t->key[k], false);
-			if (!t->columns[t->key[k]].folds)
+		for (size_t place = 0; place < t->n_select; place++) {
+			const size_t column =
+				column_of_field(&tables[i], place);
+
+			if (column == SIZE_MAX)
 				continue;
-			buf_put_text(out, ", ");
-			put_key_field(out, &tables[i], t->key[k], true);
+			buf_put_text(out, separator);
+			put_key_field(out, &tables[i], column,
+				      place >= t->table->n_columns);
+			separator = ", ";
 		}
 	}
 	buf_put_text(out, pg ? ")), 'hex')" : ") USING ascii) AS BINARY)");
@@ -146,8 +175,10 @@ static int read_key_field(struct work *w, struct reader *r,
 /* Takes one table's fields from each of n rows, and lays them out like the result
  * of an image query. */
 static int read_table_keys(struct work *w, struct reader *rows, size_t n,
-			   const struct target *target, struct db_result *out)
+			   const struct locked_table *locked,
+			   struct db_result *out)
 {
+	const struct target *target = locked->target;
 	const struct table *t = target->table;
 	int rc = OK;
 
@@ -158,16 +189,15 @@ static int read_table_keys(struct work *w, struct reader *rows, size_t n,
 		return E_NOMEM;
 	for (size_t i = 0; rc == OK && i < n; i++) {
 		struct value *row = &out->values[out->n_rows * out->n_columns];
-		struct value *lock_text = &row[t->n_columns];
 
-		for (size_t k = 0; rc == OK && k < t->n_key; k++) {
-			const struct column *c = &t->columns[t->key[k]];
+		for (size_t place = 0; rc == OK && place < target->n_select;
+		     place++) {
+			const size_t column = column_of_field(locked, place);
 
-			rc = read_key_field(w, &rows[i], c->class,
-					    &row[t->key[k]]);
-			if (rc == OK && c->folds)
-				rc = read_key_field(w, &rows[i], c->class,
-						    lock_text++);
+			if (column != SIZE_MAX)
+				rc = read_key_field(w, &rows[i],
+						    t->columns[column].class,
+						    &row[place]);
 		}
 		/* An outer join may have found no row of this table. */
 		out->n_rows += row[t->key[0]].type != VALUE_NULL;
@@ -200,7 +230,8 @@ int key_column_read(struct work *w, const struct db_result *column,
 		const struct target *target = tables[i].target;
 		struct db_result keys;
 
-		rc = read_table_keys(w, rows, column->n_rows, target, &keys);
+		rc = read_table_keys(w, rows, column->n_rows, &tables[i],
+				     &keys);
 		if (rc != OK)
 			break;
 		image_init(&tables[i].rows, w->arena, target->table);

@@ -6,7 +6,8 @@
  * which holds the keys of the rows behind each result row.
  *
  * Its value is ASCII and never NULL, so it is the same in the text and binary
- * protocols. It has a field for each key value and lock text of each table:
+ * protocols. It has a field for each key value and lock text of each table, and for those of
+ * its referenced columns if the lock bars children:
  *
  *   PostgreSQL  a record in binary format, as hex
  *   MySQL       KEY_COLUMN_MARK, then each field as hex ("-": NULL) and a comma
@@ -22,8 +23,9 @@ struct locked_table {
 	const struct target *target;
 	struct bytes qualifier; /* SQL: its alias or name */
 	enum sql_lock_wait wait;
-	bool shared;       /* FOR SHARE or FOR KEY SHARE */
-	struct image rows; /* only their keys may be used */
+	bool shared;        /* FOR SHARE or FOR KEY SHARE */
+	bool bars_children; /* a kept FOR UPDATE; see session/kept_locks.h */
+	struct image rows;  /* only the columns of the key column may be used */
 };
 
 /* Appends the column's expression for n > 0 tables. */

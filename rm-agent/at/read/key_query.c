@@ -160,3 +160,54 @@ int key_query_run(struct work *w, const struct sql_statement *locker,
 			at->opt.rows_max);
 	return key_column_read(w, &r, tables, n);
 }
+
+int key_query_next(struct work *w, struct bytes condition, size_t limit,
+		   bool locks, struct locked_table *tables, size_t n)
+{
+	const unsigned harmless =
+		SQL_QUERIES | SQL_READS_TIMESTAMP | SQL_READS_VARIABLE;
+	const struct sql_statement *st = w->st;
+	struct db_stmt stmt = { 0 };
+	struct sql_binds binds;
+	struct db_result r;
+	struct buf sql;
+	int rc;
+
+	if (st->table_word.len || st->order_position_max > 0 ||
+	    ((work_traits(w, st->with) | work_traits(w, st->from.span) |
+	      work_traits(w, st->where.span) |
+	      work_traits(w, st->order_by.span)) &
+	     ~harmless))
+		return E_UNSUPPORTED;
+	buf_init(&sql, &w->arena->as_mem);
+	inserted_binds_init(w, &binds);
+	put_clause(&sql, &binds, w, "", st->with);
+	/* ORDER BY may name an alias of the select list. */
+	buf_put_text(&sql, " SELECT ");
+	if (st->order_by.span.len && st->select_list.len &&
+	    !(work_traits(w, st->select_list) & ~harmless)) {
+		put_clause(&sql, &binds, w, "", st->select_list);
+		buf_put_text(&sql, ", ");
+	}
+	key_column_put(&sql, tables, n);
+	put_clause(&sql, &binds, w, " FROM ", st->from.span);
+	buf_printf(&sql, " WHERE %.*s", SPAN(condition));
+	put_clause(&sql, &binds, w, " AND (", st->where.span);
+	buf_put_text(&sql, st->where.span.len ? ")" : "");
+	put_clause(&sql, &binds, w, " ORDER BY ", st->order_by.span);
+	buf_printf(&sql, " LIMIT %zu", limit);
+	for (size_t i = 0; locks && i < st->n_locks; i++)
+		put_clause(&sql, &binds, w, " ", st->locks[i].span);
+	rc = inserted_bind(w, &sql, &binds, &stmt);
+	if (rc != OK)
+		return rc;
+	BACKEND_DO(w->at, before_evaluation, w);
+	rc = db_exec(w->at->db, &stmt, w->arena, &r);
+	if (rc != OK)
+		return at_fail_db(w->at, rc,
+				  "reading the keys of the next rows");
+	for (size_t i = 0; i < r.n_rows; i++)
+		r.values[i] = db_value(&r, i, r.n_columns - 1);
+	r.n_columns = 1;
+	return key_column_read(w, &r, tables, n);
+}

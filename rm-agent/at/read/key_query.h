@@ -21,4 +21,11 @@ MUST_CHECK int key_query_check(struct work *w,
 MUST_CHECK int key_query_run(struct work *w, const struct sql_statement *locker,
 			     struct locked_table *tables, size_t n);
 
+/* Reads the keys of up to `limit` rows that w->st would reach under one more condition, in its
+ * order. With `locks` it has the statement's locking clauses. E_UNSUPPORTED, which sets no error:
+ * the statement's clauses cannot be evaluated apart from it. Other codes as key_query_run(). */
+MUST_CHECK int key_query_next(struct work *w, struct bytes condition,
+			      size_t limit, bool locks,
+			      struct locked_table *tables, size_t n);
+
 #endif

@@ -1,6 +1,6 @@
 #include "rm-agent/at/read/lock_rows.h"
 
-#include "base/os/clock.h"
+#include "rm-agent/at/image/value_key.h"
 #include "rm-agent/at/read/effects.h"
 #include "rm-agent/at/read/key_column.h"
 #include "rm-agent/at/read/key_query.h"
@@ -44,34 +44,42 @@ struct keys {
  * update key of each. */
 #define KEYS_PER_ROW 8
 
-/* The exclusive keys of the rows, and with `shared` their update keys (session/kept_locks.h).
- * A key that several rows have is listed for each of them. */
-static int collect_exclusive_keys(struct work *w, const struct image *rows,
-				  bool shared, struct keys *k)
+enum { ROW_KEYS = 1, UPDATE_KEYS = 2, REFERENCED_KEYS = 4 };
+
+/* Lists the exclusive keys of the table's rows, from `first` up to `end`. session/kept_locks.h
+ * explains `kinds`. A key that several rows have is listed for each of them. */
+static int collect_keys(struct work *w, const struct locked_table *t,
+			size_t first, size_t end, unsigned kinds,
+			struct keys *k)
 {
-	const size_t n = rows->n_rows;
-	struct image one = *rows;
+	const size_t per_row = KEYS_PER_ROW + 2 * t->target->n_values;
+	const size_t room = per_row * (end - first) + 1;
+	struct image one = t->rows;
 	struct lock_keys set = { 0 };
 	int rc = local_lock_keys(w->at, w->arena, &set);
 
 	/* Only a local transaction in a global one registers them. */
 	set.labels = w->at->local.images ? &w->at->local.labels : NULL;
 	k->n = 0;
-	k->shared = shared;
-	k->keys = arena_array(w->arena, KEYS_PER_ROW * n + 1, sizeof *k->keys);
-	k->rows = arena_array(w->arena, KEYS_PER_ROW * n + 1, sizeof *k->rows);
+	k->shared = kinds & UPDATE_KEYS;
+	k->keys = arena_array(w->arena, room, sizeof *k->keys);
+	k->rows = arena_array(w->arena, room, sizeof *k->rows);
 	if (!k->keys || !k->rows)
 		rc = E_NOMEM;
 	one.n_rows = 1;
-	for (size_t i = 0; rc == OK && i < n; i++) {
-		one.rows = &rows->rows[i];
+	for (size_t i = first; rc == OK && i < end; i++) {
+		one.rows = &t->rows.rows[i];
 		lock_keys_clear(&set);
-		rc = lock_keys_add(&set, &one);
+		if (kinds & ROW_KEYS)
+			rc = lock_keys_add(&set, &one);
+		if (rc == OK && (kinds & REFERENCED_KEYS) && t->bars_children)
+			rc = value_keys_add(&set, t->target, one.rows, NULL,
+					    ROLE_OWNS);
 		for (size_t j = 0; rc == OK && j < set.n - set.n_shared; j++) {
-			REQUIRE(j < KEYS_PER_ROW / 2);
+			REQUIRE(k->n + 1 + k->shared < room);
 			k->keys[k->n] = set.keys[j];
 			k->rows[k->n++] = i;
-			if (!shared)
+			if (!k->shared)
 				continue;
 			k->keys[k->n] =
 				kept_locks_update_key(w->arena, set.keys[j]);
@@ -137,20 +145,22 @@ static void drop_row_keys(struct keys *k, size_t row)
 }
 
 /* Seata's server has no shared locks, so FOR SHARE waits for every holder there. */
-static bool checks_shared(const struct work *w, const struct locked_table *t)
+static unsigned checked_kinds(const struct work *w,
+			      const struct locked_table *t)
 {
-	return t->shared && !w->at->link.seata;
+	return ROW_KEYS | (t->shared && !w->at->link.seata ? UPDATE_KEYS
+							   : REFERENCED_KEYS);
 }
 
+/* Adds to *held those of the rows from `first` up to `end` that others hold. */
 static int find_held_rows(struct work *w, const struct locked_table *t,
-			  struct image *held)
+			  size_t first, size_t end, struct image *held)
 {
 	const struct image *rows = &t->rows;
 	struct agent_conflict c;
 	struct keys k;
-	int rc = collect_exclusive_keys(w, rows, checks_shared(w, t), &k);
+	int rc = collect_keys(w, t, first, end, checked_kinds(w, t), &k);
 
-	image_init(held, w->arena, rows->table);
 	while (rc == OK &&
 	       (rc = request_lock_check(w, k.keys, k.n, k.shared, &c)) != OK &&
 	       c.holder[0]) {
@@ -178,8 +188,16 @@ static int keep_rows(struct work *w, const struct locked_table *t)
 		return OK;
 	rc = local_enter(w->at, w->tx);
 	if (rc == OK)
-		rc = collect_exclusive_keys(w, &t->rows, false, &k);
-	return rc == OK ? kept_locks_note(w->at, k.keys, k.n, t->shared) : rc;
+		rc = collect_keys(w, t, 0, t->rows.n_rows, ROW_KEYS, &k);
+	if (rc == OK)
+		rc = kept_locks_note(w->at, k.keys, k.n,
+				     t->shared ? KEPT_FOR_SHARE
+					       : KEPT_FOR_UPDATE);
+	if (rc != OK || !t->bars_children)
+		return rc;
+	rc = collect_keys(w, t, 0, t->rows.n_rows, REFERENCED_KEYS, &k);
+	return rc == OK ? kept_locks_note(w->at, k.keys, k.n, KEPT_REFERENCED)
+			: rc;
 }
 
 /* Fails if another global transaction holds one of the rows, and otherwise keeps them. */
@@ -188,7 +206,7 @@ static int check_rows(struct work *w, const struct locked_table *t,
 {
 	struct keys k;
 	struct lock_keys keep;
-	int rc = collect_exclusive_keys(w, &t->rows, checks_shared(w, t), &k);
+	int rc = collect_keys(w, t, 0, t->rows.n_rows, checked_kinds(w, t), &k);
 
 	if (rc == OK)
 		rc = request_lock_check(w, k.keys, k.n, k.shared, c);
@@ -202,20 +220,42 @@ static int check_rows(struct work *w, const struct locked_table *t,
 	return local_keep_keys(w->at, &keep) == OK ? rc : E_NOMEM;
 }
 
-/* Extends the condition `skipped` so that it excludes the table's held rows. */
-static int skip_held(struct work *w, const struct locked_table *t,
-		     struct buf *skipped)
-{
-	struct image held;
-	int rc = find_held_rows(w, t, &held);
+/* The rows that a SKIP LOCKED read leaves out. */
+struct skipped {
+	struct buf condition; /* SQL that is false for them */
+	size_t n_rows;
+};
 
+/* A check names one held key, and is repeated without it. So each gets only a few rows. */
+#define CHECKED_ROWS 16
+
+/* Adds the table's held rows. With `until_free`, it stops behind the first few free rows. */
+static int skip_held(struct work *w, const struct locked_table *t,
+		     bool until_free, struct skipped *skipped)
+{
+	const size_t n = t->rows.n_rows;
+	struct buf *sql = &skipped->condition;
+	struct image held;
+	size_t step = until_free ? CHECKED_ROWS : n;
+	int rc = OK;
+
+	image_init(&held, w->arena, t->rows.table);
+	for (size_t first = 0; rc == OK && first < n; first += step) {
+		const size_t n_held = held.n_rows;
+
+		rc = find_held_rows(w, t, first,
+				    n - first < step ? n : first + step, &held);
+		if (held.n_rows == n_held)
+			break;
+	}
 	if (rc != OK || held.n_rows == 0)
 		return rc;
 	at_error_clear(w->at);
-	buf_put_text(skipped, skipped->len ? " AND (" : "(");
-	image_sql_pin(skipped, &held, t->target, t->qualifier);
-	buf_put_text(skipped, ") IS NOT TRUE"); /* NULL in an outer join */
-	return buf_error(skipped) == OK ? OK : at_no_memory(w->at);
+	skipped->n_rows += held.n_rows;
+	buf_put_text(sql, sql->len ? " AND (" : "(");
+	image_sql_pin(sql, &held, t->target, t->qualifier);
+	buf_put_text(sql, ") IS NOT TRUE"); /* NULL in an outer join */
+	return buf_error(sql) == OK ? OK : at_no_memory(w->at);
 }
 
 /* ---- running again ---- */
@@ -248,17 +288,57 @@ static int prepare_rerun(struct work *w, const char *why)
 		why);
 }
 
-static int prepare_skip(struct work *w, uint64_t until_ms)
+#define LOOK_AHEAD_MAX 4096
+
+/* Skips the held rows among those that the statement would reach next, so that it need not run
+ * once for each. The query is only a guess, so its failure does not matter. */
+static int look_ahead(struct work *w, struct locked_table *tables, size_t n,
+		      struct skipped *skipped)
+{
+	struct treaty_at *at = w->at;
+	const bool confined = at->server->error_fails_transaction;
+	/* Then it locks, and InnoDB may keep the free rows among them locked. So it reads few. */
+	const bool locks = BACKEND(at, prefers_locks, at);
+	size_t limit = locks ? skipped->n_rows / 4 : 4 * skipped->n_rows;
+	int rc;
+
+	limit = limit < LOOK_AHEAD_MAX ? limit : LOOK_AHEAD_MAX;
+	limit = limit < at->opt.rows_max ? limit : at->opt.rows_max;
+	if (limit < (locks ? 2 : 8))
+		return OK;
+	rc = confined ? at_savepoint(at, "treaty_keys") : OK;
+	if (rc != OK)
+		return rc;
+	rc = key_query_next(w, buf_bytes(&skipped->condition), limit, locks,
+			    tables, n);
+	if (rc == E_INVALID || rc == E_UNSUPPORTED) {
+		at_error_clear(at);
+		n = 0;
+		rc = confined
+			     ? at_db_code(at,
+					  db_rollback_to(at->db, "treaty_keys"),
+					  "looking for free rows")
+			     : OK;
+	}
+	if (rc == OK && confined)
+		rc = at_release(at, "treaty_keys");
+	for (size_t i = 0; rc == OK && i < n; i++)
+		if (tables[i].wait == SQL_SKIP_LOCKED)
+			rc = skip_held(w, &tables[i], true, skipped);
+	return rc;
+}
+
+/* OK if the statement may run again, without the skipped rows. Each run skips more of them. */
+static int prepare_skip(struct work *w, struct locked_table *tables, size_t n,
+			struct skipped *skipped)
 {
 	struct treaty_at *at = w->at;
 	int rc = prepare_rerun(w, "another global transaction holds a row");
 
+	if (rc == OK)
+		rc = look_ahead(w, tables, n, skipped);
 	if (rc != OK)
 		return rc;
-	if (clock_ms() > until_ms)
-		return at_fail(
-			at, E_TIMEOUT,
-			"other global transactions hold so many rows that no free one was found in time");
 	/* The holder needs its rows if it rolls back. */
 	rc = local_is_open(at) ? db_rollback_to(at->db, "treaty_read") : OK;
 	return at_db_code(at, rc, "releasing row locks");
@@ -288,7 +368,9 @@ static struct locked_table locked_table_of(const struct work *w,
 		if (applies && lock->wait != SQL_WAIT && t.wait != SQL_NOWAIT)
 			t.wait = lock->wait;
 		t.shared &= !applies || lock->strength <= SQL_FOR_SHARE;
+		t.bars_children |= applies && lock->strength == SQL_FOR_UPDATE;
 	}
+	t.bars_children &= kept_locks_apply(w->at, w->tx);
 	return t;
 }
 
@@ -298,6 +380,8 @@ static int read_locked_image(struct work *w)
 {
 	int rc = work_read_before(w);
 
+	if (rc == OK && value_keys_load(w->target) != OK)
+		return at_no_memory(w->at);
 	return w->at->dialect == DIALECT_MYSQL ? work_explain(w, rc) : rc;
 }
 
@@ -452,11 +536,10 @@ static int run_keyed_once(struct work *w, struct locked_table *tables, size_t n,
 
 static int run_keyed(struct work *w, struct agent_conflict *c, bool *may_wait)
 {
-	const uint64_t until_ms = clock_ms() + at_lock_wait_ms(w->at);
 	struct locked_table *tables =
 		arena_array(w->arena, w->st->n_locked, sizeof *tables);
 	struct db_stmt look_after = { 0 };
-	struct buf skipped;
+	struct skipped skipped = { 0 };
 
 	if (!tables)
 		return at_no_memory(w->at);
@@ -466,21 +549,22 @@ static int run_keyed(struct work *w, struct agent_conflict *c, bool *may_wait)
 		look_after = w->look;
 		w->look.sql.len = 0;
 	}
-	buf_init(&skipped, &w->arena->as_mem);
+	buf_init(&skipped.condition, &w->arena->as_mem);
 	for (;;) {
-		const size_t skipped_len = skipped.len;
+		const size_t n_skipped = skipped.n_rows;
 		size_t n;
 		int rc = open_tables(w, w->st, tables, &n);
 
 		if (rc != OK || n == 0)
 			return rc == OK ? work_run(w, BYTES(""), false) : rc;
-		rc = run_keyed_once(w, tables, n, buf_bytes(&skipped));
+		rc = run_keyed_once(w, tables, n,
+				    buf_bytes(&skipped.condition));
 		if (rc == OK && look_after.sql.len)
 			rc = home_check(w->at, &look_after, w->arena);
 		for (size_t i = 0; rc == OK && i < n; i++)
 			if (tables[i].wait == SQL_SKIP_LOCKED)
-				rc = skip_held(w, &tables[i], &skipped);
-		if (rc != OK || skipped.len == skipped_len) {
+				rc = skip_held(w, &tables[i], false, &skipped);
+		if (rc != OK || skipped.n_rows == n_skipped) {
 			for (size_t i = 0; rc == OK && i < n; i++) {
 				*may_wait = tables[i].wait != SQL_NOWAIT;
 				rc = tables[i].wait == SQL_SKIP_LOCKED
@@ -489,7 +573,7 @@ static int run_keyed(struct work *w, struct agent_conflict *c, bool *may_wait)
 			}
 			return rc;
 		}
-		rc = prepare_skip(w, until_ms);
+		rc = prepare_skip(w, tables, n, &skipped);
 		if (rc != OK)
 			return rc;
 	}
@@ -710,25 +794,26 @@ int lock_rows_run(struct work *w, struct agent_conflict *c, bool *may_wait)
 
 int lock_rows_choose(struct work *w)
 {
-	const uint64_t until_ms = clock_ms() + at_lock_wait_ms(w->at);
-	struct buf skipped;
+	struct skipped skipped = { 0 };
 	int rc = OK;
 
-	buf_init(&skipped, &w->arena->as_mem);
+	buf_init(&skipped.condition, &w->arena->as_mem);
 	while (rc == OK) {
+		const size_t n_skipped = skipped.n_rows;
 		struct locked_table table;
 
-		w->narrow = buf_bytes(&skipped);
+		w->narrow = buf_bytes(&skipped.condition);
 		rc = work_target(w);
 		if (rc == OK)
 			rc = work_read_before(w);
 		if (rc != OK)
 			break;
 		table = locked_table_of(w, w->st, &w->st->target);
-		rc = skip_held(w, &table, &skipped);
-		if (rc != OK || skipped.len == w->narrow.len)
+		table.bars_children = false; /* the write has its own locks */
+		rc = skip_held(w, &table, false, &skipped);
+		if (rc != OK || skipped.n_rows == n_skipped)
 			break;
-		rc = prepare_skip(w, until_ms);
+		rc = prepare_skip(w, &table, 1, &skipped);
 	}
 	w->narrow = (struct bytes){ 0 };
 	return rc;

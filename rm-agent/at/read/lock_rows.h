@@ -15,7 +15,8 @@
  *  - Grouped rows and those of subqueries are checked by read/key_query.h: before the
  *    statement, and without gap locks also after it.
  *  - The checked rows become kept locks (session/kept_locks.h).
- *  - SKIP LOCKED runs again without the rows that other global transactions hold.
+ *  - SKIP LOCKED runs again without the rows that other global transactions hold. Once it
+ *    has met several, a query for the next rows' keys finds the others in bulk.
  *  - A statement with lasting side effects (read/effects.h) never runs twice.
  *  - The caller has set the savepoint "treaty_read", or begun a transaction.
  */

@@ -110,8 +110,8 @@ struct backend {
 	int (*before_statement)(struct work *w, struct server_counts *before);
 	int (*after_statement)(struct work *w,
 			       const struct server_counts *before);
-	/* With wait_keys, after a write has succeeded or broken a constraint; see
-	 * mysql/wait_keys.h. */
+	/* After a write has succeeded or broken a constraint; see mysql/wait_keys.h and
+	 * postgres/duplicate.h. */
 	int (*check_named_keys)(struct work *w, uint64_t began_us,
 				struct agent_conflict *conflict);
 	/* May change the form of write/selection.h, before and after the image query. */

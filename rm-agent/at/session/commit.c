@@ -53,6 +53,20 @@ int local_keep_keys(struct treaty_at *at, const struct lock_keys *k)
 	return OK;
 }
 
+int local_keep_whole_key(struct treaty_at *at)
+{
+	struct bytes key;
+	struct buf text;
+
+	buf_init(&text, &at->call_arena.as_mem);
+	lock_key_put_whole(&text, bytes_of(at_resource_id(at->resource)));
+	key = buf_bytes(&text);
+	return buf_error(&text) == OK
+		       ? local_keep_keys(at, &(struct lock_keys){ .keys = &key,
+								  .n = 1 })
+		       : at_no_memory(at);
+}
+
 static int collect_keys(struct treaty_at *at, struct lock_keys *k)
 {
 	struct record *r = &at->local.record;

@@ -50,5 +50,7 @@ MUST_CHECK int local_lock_keys(const struct treaty_at *at, struct arena *arena,
 			       struct lock_keys *k);
 /* Keep copies of the keys for waiting after the rollback. E_NOMEM. */
 MUST_CHECK int local_keep_keys(struct treaty_at *at, const struct lock_keys *k);
+/* The same for the key that stands for all held keys of the database. */
+MUST_CHECK int local_keep_whole_key(struct treaty_at *at);
 
 #endif

@@ -15,7 +15,7 @@ void at_error_clear(struct treaty_at *at)
 	e->sqlstate[0] = '\0';
 	e->holder[0] = '\0';
 	e->class = DB_NONE;
-	e->statement_only = false;
+	e->statement_only = e->is_nowait = false;
 	e->shown = (struct treaty_at_error){ .message = "",
 					     .sqlstate = e->sqlstate,
 					     .holder = e->holder };
@@ -255,5 +255,25 @@ int at_fail_conflict_only(struct treaty_at *at, int code,
 			       "goes on");
 
 	at->error.statement_only = true;
+	return rc;
+}
+
+int at_fail_nowait(struct treaty_at *at, int code,
+		   const struct agent_conflict *c)
+{
+	const bool is_pg = at->dialect == DIALECT_POSTGRES;
+	struct at_error *e = &at->error;
+	const int rc = fail_conflict(at, code, c, "the statement has NOWAIT");
+
+	if (!c->holder[0])
+		return rc;
+	memcpy(e->sqlstate, is_pg ? "55P03" : "HY000", sizeof e->sqlstate);
+	if (!is_pg)
+		e->shown.native = db_is_mariadb(at->db) ? 1205 : 3572;
+	e->statement_only = true;
+	/* MariaDB's error is that of any lock timeout, so every package takes it for a conflict. */
+	e->is_nowait = !db_is_mariadb(at->db);
+	if (e->is_nowait)
+		buf_clear(&e->row);
 	return rc;
 }

@@ -21,6 +21,7 @@ struct at_error {
 	char holder[XID_LEN_MAX + 1];
 	enum db_class class; /* of the database's error, if it was one */
 	bool statement_only; /* a conflict that left the transaction open */
+	bool is_nowait; /* … and is an answer, so it fails no attempt of a block */
 };
 
 int at_fail(struct treaty_at *at, int code, const char *fmt, ...)
@@ -60,6 +61,9 @@ int at_fail_conflict(struct treaty_at *at, int code,
 /* The same where only the statement goes. */
 int at_fail_conflict_only(struct treaty_at *at, int code,
 			  const struct agent_conflict *c);
+/* The same with the server's error for NOWAIT. */
+int at_fail_nowait(struct treaty_at *at, int code,
+		   const struct agent_conflict *c);
 /* A code of the agent, whose text treaty_last_error() holds already. */
 int at_fail_agent(struct treaty_at *at, int code);
 void at_error_clear(struct treaty_at *at);

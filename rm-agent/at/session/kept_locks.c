@@ -13,6 +13,21 @@ bool kept_locks_apply(const struct treaty_at *at, const struct treaty_tx *tx)
 	return tx && tx != at->outside && !at->link.seata;
 }
 
+bool kept_locks_are_named(const struct sql_script *script)
+{
+	for (size_t i = 0;
+	     script->dialect == SQL_MYSQL && i < script->n_statements; i++) {
+		const struct sql_statement *st = &script->statements[i];
+
+		for (size_t k = 0; k < st->n_calls; k++)
+			if (st->calls[k].schema.text.len == 0 &&
+			    sql_same_name(SQL_MYSQL, st->calls[k].name.text,
+					  BYTES("get_lock")))
+				return true;
+	}
+	return false;
+}
+
 struct bytes kept_locks_update_key(struct arena *arena, struct bytes row_key)
 {
 	const struct bytes column = BYTES(UPDATE_COLUMN);
@@ -40,7 +55,7 @@ static bool is_update_key(struct bytes key)
 }
 
 int kept_locks_note(struct treaty_at *at, const struct bytes *keys, size_t n,
-		    bool shared)
+		    enum kept_kind kind)
 {
 	struct local *l = &at->local;
 
@@ -62,7 +77,7 @@ int kept_locks_note(struct treaty_at *at, const struct bytes *keys, size_t n,
 
 		if (!key.data)
 			return at_no_memory(at);
-		l->kept[l->n_kept++] = (struct kept_lock){ key, shared };
+		l->kept[l->n_kept++] = (struct kept_lock){ key, kind };
 	}
 	return OK;
 }
@@ -91,7 +106,8 @@ int kept_locks_add_keys(struct treaty_at *at, struct lock_keys *k)
 	for (size_t i = 0; rc == OK && i < l->n_kept; i++) {
 		struct bytes key;
 
-		if (l->kept[i].shared || lock_keys_has(k, l->kept[i].key))
+		if (l->kept[i].kind != KEPT_FOR_UPDATE ||
+		    lock_keys_has(k, l->kept[i].key))
 			continue;
 		key = kept_locks_update_key(k->arena, l->kept[i].key);
 		if (!key.data)
@@ -102,7 +118,8 @@ int kept_locks_add_keys(struct treaty_at *at, struct lock_keys *k)
 			rc = label_update_key(l, l->kept[i].key, key);
 	}
 	for (size_t i = 0; rc == OK && i < l->n_kept; i++)
-		rc = lock_keys_add_key(k, l->kept[i].key, true);
+		rc = lock_keys_add_key(k, l->kept[i].key,
+				       l->kept[i].kind != KEPT_REFERENCED);
 	return rc;
 }
 

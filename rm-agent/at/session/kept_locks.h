@@ -11,9 +11,13 @@
  *
  * A write takes the row key exclusively. A plain read checks it shared, and so passes.
  * The update key is a constraint's key of the same values, with the column "for update".
+ *
+ * FOR UPDATE, unlike FOR NO KEY UPDATE, also checks and holds the row's referenced values
+ * exclusively. A writer of a child takes those shared (image/values.h), so each waits for the other.
  */
 
 #include "rm-agent/at/session/local.h"
+#include "sqlparse/sql.h"
 
 /* Whether the locking reads of `tx`, which may be NULL, keep their locks. */
 bool kept_locks_apply(const struct treaty_at *at, const struct treaty_tx *tx);
@@ -25,12 +29,15 @@ static inline bool kept_locks_are_needless(int rc)
 	return rc == E_STATE || rc == E_NOTFOUND;
 }
 
+/* Whether the text calls MySQL's GET_LOCK(); see mysql/named_lock.h. */
+bool kept_locks_are_named(const struct sql_script *script);
+
 /* .data is NULL without memory. Empty if `row_key` is no row's own key. */
 struct bytes kept_locks_update_key(struct arena *arena, struct bytes row_key);
 
 /* Notes the keys of locked rows, after local_enter(). E_NOMEM. */
 MUST_CHECK int kept_locks_note(struct treaty_at *at, const struct bytes *keys,
-			       size_t n, bool shared);
+			       size_t n, enum kept_kind kind);
 
 /* Adds the noted keys to a branch's, except those of rows that it has written. E_NOMEM. */
 MUST_CHECK int kept_locks_add_keys(struct treaty_at *at, struct lock_keys *k);

@@ -26,10 +26,14 @@ struct savepoint {
 	size_t n_items, n_kept;
 };
 
-/* A row that a locking read has locked; see kept_locks.h. */
+/* A lock of a locking read; see kept_locks.h. */
 struct kept_lock {
 	struct bytes key;
-	bool shared;
+	enum kept_kind {
+		KEPT_FOR_SHARE,
+		KEPT_FOR_UPDATE,
+		KEPT_REFERENCED
+	} kind;
 };
 
 /* A value of a constraint that a statement frees, takes or relies on. */

@@ -5,18 +5,21 @@
 #include "base/log.h"
 #include "base/os/clock.h"
 #include "rm-agent/at/session/dump_guard.h"
+#include "rm-agent/at/session/kept_locks.h"
 #include "rm-agent/at/session/wrapped.h"
 #include "rm-agent/at/text/glance.h"
 #include "rm-agent/db/function_search.h"
 #include "rm-agent/db/my/my.h"
 #include "undo/quote.h"
 
+#include <stdio.h>
+
 /* On .names: a name that was given. On .functions: one that was asked about. */
 struct named {
 	struct map_node node;
 	enum trusted what;
 	struct function_facts
-		facts; /* on .relations only .may_set, .stored and .reads */
+		facts; /* on .relations only .may_set, .stored, .locks and .reads */
 	uint64_t seen_ms;
 	size_t len;
 	bool is_view;
@@ -195,6 +198,8 @@ static void note_stored(struct trust *t, const struct named *n)
 {
 	t->calls_stored |= n->facts.stored;
 	t->reads_view |= n->is_view;
+	if (n->facts.locks)
+		(void)snprintf(t->locker, sizeof t->locker, "%s", n->text);
 	if (n->facts.reads > t->reads)
 		t->reads = n->facts.reads;
 }
@@ -440,6 +445,7 @@ static int check_read(struct treaty_at *at, const struct sql_table *table,
 		return at_no_memory(at);
 	known->facts.stored = s.calls_stored || s.found == FUNCTION_UNSEEN;
 	known->facts.reads = s.found ? FUNCTION_READS_UNKNOWN : s.reads;
+	known->facts.locks = s.locks;
 	known->is_view = s.view_schema.len > 0;
 	known->calls_trusted = calls_trusted;
 	known->seen_ms = now;
@@ -498,6 +504,27 @@ int trust_check_script(struct treaty_at *at, const struct sql_script *script)
 	return rc;
 }
 
+int trust_check_locks(struct treaty_at *at, const struct treaty_tx *tx)
+{
+	const char *name = at->trust.locker;
+
+	if (!name[0] || !kept_locks_apply(at, tx))
+		return OK;
+	if (at->opt.triggers == TREATY_WARN) {
+		LOG_WARN(
+			"statement takes a lock that ends before the global transaction's decision",
+			LOG_S("function", name));
+		return OK;
+	}
+	return at_fail(
+		at, E_UNSUPPORTED,
+		"refused: %s takes a lock that would end before the decision of the global transaction; %s. If the lock guards no data, pass the function to treaty_at_trust_function()" TRUST_COST,
+		name,
+		at->dialect == DIALECT_POSTGRES
+			? "install capture (treaty at install), or lock a row with SELECT ... FOR UPDATE"
+			: "run its SELECT ... FOR UPDATE or GET_LOCK() as a statement of its own");
+}
+
 bool trust_knows_calls(struct trust *t, const struct sql_statement *st)
 {
 	for (size_t i = 0; i < st->n_calls; i++) {
@@ -507,7 +534,7 @@ bool trust_knows_calls(struct trust *t, const struct sql_statement *st)
 			t, &t->functions, TRUSTED_FUNCTION, schema, name);
 
 		t->runs_code |= !f || f->facts.may_set;
-		if ((!is_fresh(f) || f->facts.may_write) &&
+		if ((!is_fresh(f) || f->facts.may_write || f->facts.locks) &&
 		    !is_trusted(t, TRUSTED_FUNCTION, schema, name))
 			return false;
 	}

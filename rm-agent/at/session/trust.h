@@ -21,6 +21,7 @@
 struct catalog_reason;
 struct catalog_table;
 struct treaty_at;
+struct treaty_tx;
 
 enum trusted { TRUSTED_FUNCTION, TRUSTED_TABLE };
 
@@ -29,6 +30,8 @@ struct trust {
 	bool calls_stored; /* MySQL: the present text calls a stored function */
 	bool reads_view;   /* MySQL: it reads a view */
 	enum function_reads reads; /* MySQL: of the functions that it calls */
+	char locker
+		[130]; /* a function or view of it that takes a lock; else empty */
 	bool *used; /* optional: set whenever a lookup finds a trusted name */
 	struct map names;     /* that the application gave */
 	struct map functions; /* that the database was asked about */
@@ -70,6 +73,10 @@ MUST_CHECK int trust_check_calls(struct treaty_at *at,
 
 MUST_CHECK int trust_check_script(struct treaty_at *at,
 				  const struct sql_script *script);
+/* After that check: refuses a text that takes a lock which would end before the decision of
+ * `tx`, which may be NULL. */
+MUST_CHECK int trust_check_locks(struct treaty_at *at,
+				 const struct treaty_tx *tx);
 /* Sets *t->used if the text names a trusted function, in any syntax. */
 void trust_note_text(struct trust *t, struct bytes sql);
 /* Whether trust_check_calls() is known to be OK without a query. If so, it may be left out. */

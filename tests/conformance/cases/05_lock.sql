@@ -233,14 +233,11 @@ SELECT id, -balance AS balance FROM account ORDER BY balance LIMIT 1 FOR UPDATE
 -- on: postgresql
 -- expect: protected, select for update
 SELECT id, nextval('item_id_seq') FROM account WHERE id = 1 ORDER BY id FOR UPDATE
--- case: a locking read with an advisory lock
+-- case: an advisory lock
 -- on: postgresql
--- expect: protected
--- nothing: yes
--- steps: yes
-SELECT pg_try_advisory_lock(id) FROM account WHERE id = 1 ORDER BY id FOR UPDATE;
-SELECT pg_advisory_unlock(1);
-SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND objid = 1 AND pid = pg_backend_pid();
+-- expect: refused
+-- because: refused: pg_advisory_xact_lock takes a lock that would end before the decision of the global transaction; install capture (treaty at install), or lock a row with SELECT ... FOR UPDATE. If the lock guards no data, pass the function to treaty_at_trust_function() (unprotected writes then stay after a rollback)
+SELECT pg_advisory_xact_lock(7)
 -- case: a locking read with TABLE
 -- on: postgresql
 -- expect: protected, select for update

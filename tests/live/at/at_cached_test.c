@@ -573,7 +573,7 @@ static void test_a_lookup_that_cannot_be_repeated_follows_the_check(
 {
 	static const char *const texts[] = {
 		"INSERT INTO t (id, n) VALUES (1, 0) ON CONFLICT (id) DO UPDATE SET n = 11",
-		UPDATE_ONE " AND pg_try_advisory_lock(1)",
+		UPDATE_ONE " AND NOT pg_advisory_unlock(1)",
 	};
 
 	(void)state;

@@ -240,7 +240,8 @@ static void test_side_effects_happen_once_on_mysql(void **state)
 		{ "UPDATE t SET n = 'x' WHERE noted(n) > 0", NULL, NULL },
 		{ "UPDATE t JOIN o ON k = id SET n = 0 WHERE noted(x) > 10",
 		  NULL, NULL },
-		{ "DELETE FROM t WHERE n = 20 AND GET_LOCK(s, 0)", NULL,
+		{ "DELETE FROM t WHERE n = 20 AND RELEASE_LOCK(s)",
+		  "DO GET_LOCK('b', 0), GET_LOCK('b', 0)",
 		  "SELECT RELEASE_ALL_LOCKS()" },
 	};
 	static const struct scene sequences[] = {
@@ -281,8 +282,8 @@ static void test_side_effects_happen_once_on_postgresql(void **state)
 		  "SELECT nextval('q')" },
 		{ "WITH c AS (SELECT nextval('q') v) DELETE FROM t WHERE id IN (SELECT v FROM c)",
 		  NULL, "SELECT nextval('q')" },
-		{ "UPDATE t SET n = 0 WHERE id = 2 AND pg_try_advisory_lock_shared(id)",
-		  "SET client_min_messages = error",
+		{ "UPDATE t SET n = 0 WHERE id = 2 AND pg_advisory_unlock_shared(id)",
+		  "SELECT set_config('client_min_messages', 'error', false), pg_advisory_lock_shared(2), pg_advisory_lock_shared(2)",
 		  "SELECT pg_advisory_unlock_shared(2), pg_advisory_unlock_shared(2)" },
 	};
 	struct at_world w;

@@ -674,6 +674,117 @@ static void test_a_read_by_key_waits_if_asked_to(void **state)
 	app_close(&a, 1);
 }
 
+/* ---- locks that last until the decision; proxy_locks.py has the rules ---- */
+
+static void test_nowait_and_a_duplicate_meet_an_undecided_row(void **state)
+{
+	(void)state;
+	for (enum kind kind = PG; kind <= MY; kind++) {
+		static const char nowait[] = LOCK_HELD_ROW " NOWAIT";
+		static const char duplicate[] =
+			"INSERT INTO pen SELECT 3 + 4, 0";
+		void *plain = connect_to(kind);
+		struct error e;
+		struct app a;
+
+		app_open(&a, kind, 50);
+		assert_int_equal(db_begin(a.eye), OK);
+		assert_int_equal(
+			sql_number(a.eye,
+				   "SELECT n FROM pen WHERE id = 1 FOR UPDATE"),
+			1);
+		treaty_unbind(handle);
+		e = run_on(kind, plain, nowait);
+		assert_int_equal(db_rollback(a.eye), OK);
+		e.text[kind == PG ? strlen("55P03") : strlen("HY000 1205")] =
+			'\0';
+		switch_to(a.holder);
+		expect(&a, "INSERT INTO pen VALUES (7, 10)", "");
+		switch_to(a.tx);
+		expect(&a, nowait, e.text);
+		expect(&a, duplicate, "40001");
+		expect(&a, "BEGIN", "");
+		expect(&a, duplicate, "40001");
+		expect(&a, "ROLLBACK", "");
+		expect(&a, "INSERT INTO pen SELECT 1 + 1, 0", "23");
+		disconnect(kind, plain);
+		app_close(&a, 11);
+	}
+}
+
+static void test_a_locked_parent_keeps_new_children_out(void **state)
+{
+	static const char *const children[] = { "INSERT INTO nib VALUES (2, 2)",
+						"UPDATE nib SET pen = 2" };
+
+	(void)state;
+	for (enum kind kind = PG; kind <= MY; kind++) {
+		struct treaty_tx *outside;
+		struct app a;
+
+		app_open(&a, kind, 50);
+		treaty_unbind(handle);
+		expect(&a,
+		       "CREATE TABLE nib (id int PRIMARY KEY, pen int, FOREIGN KEY (pen) REFERENCES pen (id))",
+		       "");
+		expect(&a, "INSERT INTO nib VALUES (1, NULL)", "");
+		switch_to(a.holder);
+		expect(&a, "SELECT n FROM pen WHERE id = 2 FOR UPDATE", "");
+		switch_to(a.tx);
+		for (size_t i = 0; i < ARRAY_LEN(children); i++)
+			expect(&a, children[i], "40001");
+		treaty_unbind(handle);
+		assert_int_equal(treaty_outside(handle, &outside), TREATY_OK);
+		for (size_t i = 0; i < ARRAY_LEN(children); i++)
+			expect(&a, children[i], "40001");
+		expect(&a, "UPDATE nib SET pen = 3", "");
+		treaty_release(outside);
+		assert_int_equal(sql_number(a.eye, "SELECT SUM(pen) FROM nib"),
+				 3);
+		expect(&a, "DROP TABLE nib", "");
+		app_close(&a, 1);
+	}
+}
+
+static int64_t try_named_lock(struct app *a)
+{
+	const struct treaty_value name = treaty_text("day");
+	struct treaty_result *r;
+	int64_t got;
+
+	assert_int_equal(
+		treaty_at_exec(a->at, "SELECT GET_LOCK(?, 0)", &name, 1, &r),
+		TREATY_OK);
+	got = treaty_result_int(r, 0, 0);
+	treaty_result_free(r);
+	expect(a, "SELECT RELEASE_LOCK('day')", "");
+	return got;
+}
+
+static void test_a_named_lock_lasts_or_is_refused(void **state)
+{
+	struct app a;
+
+	(void)state;
+	app_open(&a, MY, 50);
+	switch_to(a.holder);
+	expect(&a, "SELECT GET_LOCK('day', 0), RELEASE_LOCK('day')", "");
+	assert_int_equal(try_named_lock(&a), 1);
+	switch_to(a.tx);
+	assert_int_equal(try_named_lock(&a), 0);
+	switch_to(a.holder);
+	assert_int_equal(treaty_commit(a.holder), TREATY_OK);
+	treaty_release(a.holder);
+	a.holder = NULL;
+	switch_to(a.tx);
+	assert_int_equal(try_named_lock(&a), 1);
+	app_close(&a, 1);
+
+	app_open(&a, PG, 50);
+	expect(&a, "SELECT pg_advisory_xact_lock(7)", "0A000");
+	app_close(&a, 1);
+}
+
 /* ---- MySQL: two transactions ---- */
 
 static void *wrap_my(void)
@@ -827,6 +938,10 @@ int main(void)
 			test_a_repeated_key_is_done_only_if_its_holder_commits),
 		cmocka_unit_test(test_a_harmless_statement_keeps_what_is_known),
 		cmocka_unit_test(test_the_servers_errors_are_unchanged),
+		cmocka_unit_test(
+			test_nowait_and_a_duplicate_meet_an_undecided_row),
+		cmocka_unit_test(test_a_locked_parent_keeps_new_children_out),
+		cmocka_unit_test(test_a_named_lock_lasts_or_is_refused),
 	};
 
 	return cmocka_run_group_tests(tests, start, stop);

@@ -141,8 +141,8 @@ static const struct grammar_rule {
 
 	{ "side effect", PG, 3, T(LOCKING_READ), "SELECT id, nextval('counter') FROM job[where] ORDER BY [order][page] FOR UPDATE" },
 	{ "side effect", PG, 1, T(LOCKING_READ),
-	  "SELECT pg_try_advisory_lock(1) FROM job WHERE id = # ORDER BY id FOR UPDATE;"
-	  "SELECT pg_advisory_unlock(1), pg_advisory_unlock(1)" },
+	  "SELECT nextval('counter') FROM job WHERE id = # ORDER BY id FOR UPDATE;"
+	  "SELECT nextval('counter')" },
 	{ "side effect", PG, 2, T(UPDATE), "UPDATE job SET prio = nextval('counter') WHERE id = #" },
 	{ "side effect", PG, 1, T(INSERT), "INSERT INTO entry (n) VALUES (nextval('counter')) RETURNING *" },
 	{ "side effect", PG, 2, REFUSABLE, "[write head] WHERE id = {# AND nextval('counter') > 0~(SELECT nextval('counter') % 9)}" },

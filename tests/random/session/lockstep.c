@@ -100,9 +100,7 @@ static void reset_side_effects(struct lockstep *l)
 			l,
 			"SELECT setval('counter', 1), setval('entry_id_seq', "
 			"(SELECT coalesce(max(id), 1) + 100 FROM entry))");
-		run_in_sessions(
-			l,
-			"SELECT nextval('counter'), pg_advisory_unlock_all()");
+		run_in_sessions(l, "SELECT nextval('counter')");
 		if (l->prepared)
 			run_in_sessions(l, "DEALLOCATE p");
 		l->prepared = false;
@@ -295,7 +293,10 @@ static bool check_rejection(struct lockstep *l, const struct script_step *step,
 			  (step->action == SCRIPT_END_LOCAL &&
 			   l->local.hides_write);
 	} else if (a->rc == TREATY_E_CONFLICT || a->rc == TREATY_E_TIMEOUT ||
-		   strcmp(a->sqlstate, "40001") == 0) {
+		   strcmp(a->sqlstate, "40001") == 0 ||
+		   (strstr(sql->sql, "NOWAIT") &&
+		    (strcmp(a->sqlstate, "55P03") == 0 || a->native == 3572 ||
+		     a->native == 1205))) {
 		const char *said = buf_text(&a->said);
 
 		allowed = (l->rival && strstr(said, "global transaction")) ||

@@ -1,0 +1,320 @@
+#!/usr/bin/env python3
+"""With the parser, an undecided transaction's locks and rows hold others up as an open local transaction's do.
+
+usage: proxy_locks.py SOURCE_DIR TREATYD TREATY TREATY_PROXY [CASE…]
+
+Expected errors are the server's own: a session without Treaty provokes them.
+"""
+
+import sys
+import time
+from collections.abc import Iterator
+from concurrent.futures import Future, ThreadPoolExecutor, wait
+from contextlib import contextmanager
+from typing import NamedTuple
+
+import mysql_wire
+import pg_wire
+from fixture import check, check_equal, select_cases
+from proxy_world import KINDS, ProxyWorld
+
+PG, MY = KINDS
+CONFLICTS, REFUSALS = ("40001", 1213), ("0A000", 29999)
+PAUSE_S = 0.1  # a statement that does not wait has ended by then, unless the machine is busy
+
+w = ProxyWorld(*sys.argv[1:5])
+patient, hasty = w.proxy("--lock-wait=60s", "--retry-for=60s"), w.proxy("--lock-wait=50ms")
+pool = ThreadPoolExecutor(2)
+
+
+class Answer(NamedTuple):
+    error: str | int | None
+    message: str
+    values: list[str]  # of the only column
+
+
+class Session:
+    def __init__(self, kind: str, dsn: str) -> None:
+        self.kind, self.client = kind, (pg_wire if kind == PG else mysql_wire).Client(dsn)
+
+    def ask(self, text: str) -> Answer:
+        if self.kind == MY:
+            result = self.client.query(text)
+            return Answer(result.error, result.message, [row[0] for row in result.rows])
+        replies = self.client.send(pg_wire.query(text))
+        message = "".join(pg_wire.fields(body)["M"] for kind, body in replies if kind == "E")
+        return Answer(pg_wire.error(replies), message, pg_wire.column(replies))
+
+    def run(self, *texts: str) -> list[str]:
+        for text in texts:
+            answer = self.ask(text)
+            check(text, answer.error is None, answer)
+        return answer.values
+
+    def transact(self, text: str, is_explicit: bool) -> Answer:
+        """Runs it in a local transaction, whose commit belongs to the answer."""
+        if not is_explicit:
+            return self.ask(text)
+        self.run("BEGIN")
+        answer = self.ask(text)
+        end = answer if answer.error else self.ask("COMMIT")
+        self.run("ROLLBACK")
+        return end if end.error else answer
+
+    def join(self, xid: str) -> "Session":
+        self.run(f"SET treaty_xid = '{xid}'")
+        return self
+
+
+class Database:
+    def __init__(self, kind: str) -> None:
+        self.kind = kind
+        self.admin, self.twin = Session(kind, w.dsn[kind]), Session(kind, w.dsn[kind])
+        self.holder, self.rival = Session(kind, patient.dsn[kind]), Session(kind, hasty.dsn[kind])
+        self.waiter = Session(kind, patient.dsn[kind])
+        self.is_mariadb = kind == MY and self.admin.client.mariadb
+
+
+@contextmanager
+def block(session: Session, *texts: str, decision: str = "rollback") -> Iterator[str]:
+    xid = w.begin()
+    session.join(xid)
+    for text in texts:
+        session.run(text)
+    yield xid
+    w.finish(xid, decision)
+
+
+def waiting(session: Session, text: str) -> Future[Answer]:
+    answer = pool.submit(session.ask, text)
+    check(f"{text} waits", not wait([answer], PAUSE_S).done, answer.done() and answer.result())
+    return answer
+
+
+def a_locked_parent_keeps_new_children_out(db: Database) -> None:
+    db.admin.run(
+        "CREATE TABLE account (id int PRIMARY KEY, code varchar(9) UNIQUE, a int, b date, n int, UNIQUE (a, b))",
+        "CREATE TABLE loan (id int PRIMARY KEY, account int, code varchar(9), a int, b date,"
+        " FOREIGN KEY (account) REFERENCES account (id), FOREIGN KEY (code) REFERENCES account (code),"
+        " FOREIGN KEY (a, b) REFERENCES account (a, b))",
+        "INSERT INTO account VALUES (1, 'x', 5, '2027-01-02', 0), (2, 'y', NULL, NULL, 0)",
+        "INSERT INTO loan (id, account) VALUES (1, 2)",
+    )
+    children = [
+        "INSERT INTO loan (id, account) VALUES (2, 1)",
+        f"INSERT INTO loan (id, code) VALUES (2, '{'x' if db.kind == PG else 'X'}')",
+        "INSERT INTO loan (id, a, b) VALUES (2, 5, '2027-01-02')",
+        "UPDATE loan SET account = 1",
+    ]
+    reads = [
+        "SELECT n FROM account WHERE id = 1 {}",
+        "SELECT n FROM account ORDER BY id LIMIT 1 {}",
+        "SELECT 1 WHERE EXISTS (SELECT 1 FROM account WHERE a = 5 {})",
+    ]
+    weaker = ["FOR SHARE", "FOR NO KEY UPDATE"] if db.kind == PG else ["LOCK IN SHARE MODE"]
+    for n, read in enumerate(reads):
+        with block(db.holder, read.format("FOR UPDATE")) as holder, block(db.rival):
+            for child in children:
+                got = db.rival.transact(child, n == 1)
+                check(f"{child} after {read}", got.error in CONFLICTS and holder in got.message, got)
+            db.rival.run("SELECT n FROM account WHERE id = 1", "INSERT INTO loan (id, account) VALUES (3, 2)")
+        for clause in weaker:
+            with block(db.holder, read.format(clause)), block(db.rival):
+                db.rival.run(children[n], children[-1])
+    with block(db.holder, children[0]) as holder, block(db.rival):
+        got = db.rival.ask(reads[0].format("FOR UPDATE"))
+        check("a lock waits for an undecided child", got.error in CONFLICTS and holder in got.message, got)
+        check_equal("or skips its parent", db.rival.run("SELECT id FROM account FOR UPDATE SKIP LOCKED"), ["2"])
+    with block(db.holder, "BEGIN", reads[0].format("FOR UPDATE"), "UPDATE account SET n = 1", "COMMIT", children[0]):
+        outside = waiting(db.waiter.join(""), "INSERT INTO loan (id, account) VALUES (4, 1)")
+    check_equal("an outside child comes after the decision", outside.result().error, None)
+    check_equal("the loans", db.admin.run("SELECT id FROM loan ORDER BY id"), ["1", "4"])
+
+
+def nowait_fails_as_on_the_server(db: Database) -> None:
+    db.admin.run("CREATE TABLE pen (id int PRIMARY KEY, n int)", "INSERT INTO pen VALUES (1, 0), (2, 0)")
+    read = "SELECT n FROM pen WHERE id = 1 FOR UPDATE NOWAIT"
+    db.admin.run("BEGIN", read)
+    expected = db.twin.ask(read).error
+    db.admin.run("ROLLBACK")
+    check("the server refuses it", expected)
+    changes = ["UPDATE pen SET n = 1 WHERE id = 1", read] + ["DELETE FROM pen WHERE id = 1"] * (db.kind == MY)
+    for change in changes:
+        with block(db.holder, change) as holder, block(db.waiter):
+            for is_explicit in False, True:
+                got = db.waiter.transact(read, is_explicit)
+                check(f"NOWAIT after {change}", got.error == expected and holder in got.message, got)
+            db.waiter.run("BEGIN", "UPDATE pen SET n = 2 WHERE id = 2", "SAVEPOINT s")
+            check_equal("after a write", db.waiter.ask(read).error, expected)
+            db.waiter.run("ROLLBACK TO SAVEPOINT s", "COMMIT")
+            check_equal("the transaction has gone on", db.admin.run("SELECT n FROM pen WHERE id = 2"), ["2"])
+
+
+def skip_locked_passes_many_held_rows(db: Database) -> None:
+    """The rival's proxy waits for 50 ms, and the queue's order is not that of the key."""
+    db.admin.run(
+        "CREATE TABLE job (id int PRIMARY KEY, due int UNIQUE, n int)",
+        "INSERT INTO job VALUES " + ", ".join(f"({n * 7 % 601}, {n}, 0)" for n in range(1, 601)),
+    )
+    take = "SELECT due AS d FROM job WHERE n = 0 ORDER BY {} LIMIT {} FOR UPDATE SKIP LOCKED"
+    count = "SHOW SESSION STATUS LIKE 'Com_rollback_to_savepoint'"
+    with block(db.holder, take.format("due", 500)):
+        for order, is_explicit in ("due", False), ("d", True):
+            with block(db.rival):
+                before = db.kind == MY and int(db.rival.client.run(count).rows[0][1])
+                got = db.rival.transact(take.format(order, 2), is_explicit)
+                check_equal("the next free jobs", got, (None, "", ["501", "502"]))
+                runs = db.kind == MY and int(db.rival.client.run(count).rows[0][1]) - before
+                check("it does not run once for each held row", runs < 40, runs)
+        with block(db.rival, "BEGIN", "UPDATE job SET n = 1 WHERE due = 600"):
+            check_equal("after a write", db.rival.run(take.format("due", 1)), ["501"])
+            db.rival.run("COMMIT")
+        with block(db.rival):
+            check_equal("by position", db.rival.run(take.replace("n = 0", "due > 480").format(1, 1)), ["501"])
+    if db.kind == PG:
+        with block(db.holder, "UPDATE job SET n = 2 WHERE due <= 500"), block(db.rival):
+            choice = "SELECT id FROM job ORDER BY due LIMIT 1 FOR UPDATE SKIP LOCKED"
+            check_equal(
+                "a write's choice", db.rival.run(f"UPDATE job SET n = 3 WHERE id = ({choice}) RETURNING due"), ["501"]
+            )
+
+
+def a_duplicate_of_an_undecided_row_is_a_conflict(db: Database) -> None:
+    raw, unhex = ("bytea", "decode('{}', 'hex')") if db.kind == PG else ("binary(4)", "UNHEX('{}')")
+    db.admin.run(
+        f"CREATE TABLE pay (id int PRIMARY KEY, ref varchar(99) UNIQUE, who varchar(9), day date, raw {raw} UNIQUE,"
+        " mail varchar(20), UNIQUE (day, who))",
+        f"CREATE UNIQUE INDEX odd ON pay ({'lower(mail)' if db.kind == PG else 'mail(3)'})",
+        "CREATE TABLE aside (id int PRIMARY KEY, n int)",
+        "INSERT INTO aside VALUES (1, 0)",
+        "INSERT INTO pay (id, day) VALUES (9, '2027-01-02')",
+    )
+    long, binary = "z" * 80, unhex.format("ff41e900")
+    first = [
+        f"INSERT INTO pay VALUES (1, 'it''s é', 'a-b, c', '2027-01-02', {binary}, 'abc')",
+        f"INSERT INTO pay (id, ref) VALUES (2, '{long}')",
+    ]
+    named = [
+        "INSERT INTO pay (id) VALUES (1)",
+        "INSERT INTO pay (id) VALUES (3), (3 - 2)",
+        "INSERT INTO pay (id, ref) VALUES (3, 'it''s é')",
+        "INSERT INTO pay (id, ref) SELECT 3, CONCAT('it''s', ' é')",
+        f"INSERT INTO pay (id, raw) VALUES (3, {binary})",
+        f"INSERT INTO pay (id, ref) VALUES (3, '{long}')",
+        "UPDATE pay SET ref = 'it''s é' WHERE id = 9",
+        "UPDATE pay SET who = 'a-b, c' WHERE ref IS NULL",
+    ]
+    unnamed = [f"UPDATE pay SET ref = '{long}' WHERE id = 9", "INSERT INTO pay (id, mail) VALUES (3, 'ABC')"]
+    with block(db.holder, *first, decision="commit") as holder, block(db.rival):
+        for text in named + unnamed:
+            for is_explicit in False, True:
+                got = db.rival.transact(text, is_explicit)
+                check(text, got.error in CONFLICTS and holder in got.message, got)
+    with block(db.holder, "UPDATE aside SET n = 1"), block(db.rival):
+        own = "INSERT INTO pay (id, ref) VALUES (3, 'q'), (4, CONCAT('q', ''))"
+        for text in [*named, own] + unnamed * (db.kind == PG):
+            for is_explicit in False, True:
+                check_equal(f"decided: {text}", db.rival.transact(text, is_explicit), db.twin.ask(text))
+    with block(db.waiter):
+        with block(db.holder, "UPDATE aside SET n = 1", decision="commit"):
+            answer = pool.submit(db.waiter.ask, unnamed[1])
+        check_equal("decided, after the database's holders", answer.result(), db.twin.ask(unnamed[1]))
+    for decision, row in ("rollback", 20), ("commit", 21):
+        with block(db.waiter):
+            with block(db.holder, "BEGIN", f"INSERT INTO pay (id, ref) VALUES ({row}, 'r{row}')", decision=decision):
+                click = f"UPDATE pay SET ref = 'r{row}' WHERE id = 9"
+                answer = waiting(db.waiter, click)
+                db.holder.run("COMMIT")
+                check("it waits for the decision too", not wait([answer], PAUSE_S).done, answer)
+            expected = db.twin.ask(click).error if decision == "commit" else None
+            check_equal(f"a second click before the local commit, and a {decision}", answer.result().error, expected)
+
+
+def a_named_lock_lasts_until_the_decision(db: Database) -> None:
+    if db.kind == PG:
+        with block(db.rival):
+            for call in "pg_advisory_xact_lock(7)", "pg_catalog.pg_try_advisory_lock_shared(7, 8)":
+                for _ in range(3):
+                    got = db.rival.ask(f"SELECT {call}")
+                    check(call, got.error in REFUSALS and "capture" in got.message, got)
+        db.rival.join("").run("SELECT pg_advisory_xact_lock(7)")
+        return
+    forms = [
+        "GET_LOCK('Day 7', 0)",
+        "GET_LOCK(CONCAT('Day ', @day), 0)",
+        "get_lock('day 7', 0)",
+        "GET_LOCK('Day 8', 0)",
+    ]
+    for session in db.twin, db.rival:
+        session.run("SET @day = 7")
+    db.admin.run("DO GET_LOCK('Day 7', 0)")
+    expected = [db.twin.client.run(f"SELECT {form}") for form in forms]
+    db.admin.run("DO RELEASE_LOCK('Day 7')")
+    db.twin.run("DO RELEASE_LOCK('day 7'), RELEASE_LOCK('Day 8')")
+    take, release = "SELECT GET_LOCK('Day 7', 60)", "SELECT RELEASE_LOCK('Day 7')"
+    with block(db.waiter):
+        with block(db.holder, "BEGIN", take, release, "ROLLBACK", take, release), block(db.rival):
+            for form, twins in zip(forms, expected, strict=True):
+                got = db.rival.client.run(f"SELECT {form}")
+                check_equal(form, (got.rows, got.columns[0][0]), (twins.rows, twins.columns[0][0]))
+            prepared = db.rival.client.execute(db.rival.client.prepare("SELECT GET_LOCK(?, ?) AS got"), "Day 7", 0)
+            check_equal("with parameters", [int(value) for (value,) in prepared.rows], [0])
+            check_equal("in SET", db.rival.run("SET @got = GET_LOCK('Day 7', 0)", "SELECT @got"), ["0"])
+            began = time.monotonic()
+            check_equal("after its timeout", db.rival.run("SELECT GET_LOCK('Day 7', 1)"), ["0"])
+            check("which has passed", time.monotonic() - began >= 1)
+            got = db.rival.ask("SELECT GET_LOCK(t.n, 0) FROM (SELECT 'a' AS n) t")
+            check("a name from a row", got.error in REFUSALS and "a statement of its own" in got.message, got)
+            db.rival.run("SELECT RELEASE_LOCK('day 7'), RELEASE_LOCK('Day 8')")
+            check_equal("outside", db.rival.join("").run("SELECT GET_LOCK('Day 7', 0)"), ["0"])
+            answer = waiting(db.waiter, take)
+        check_equal("after the decision", answer.result().values, ["1"])
+        check_equal("the session has it too", db.waiter.run(release), ["1"])
+
+
+def a_lock_in_a_function_or_trigger_is_refused(db: Database) -> None:
+    db.admin.run("CREATE TABLE till (id int PRIMARY KEY, n int)", "INSERT INTO till VALUES (1, 0)")
+    if db.kind == PG:
+        db.admin.run(
+            "CREATE FUNCTION by_row() RETURNS int LANGUAGE sql AS 'SELECT n FROM till FOR UPDATE'",
+            "CREATE FUNCTION by_name() RETURNS void STABLE LANGUAGE sql AS 'SELECT pg_advisory_xact_lock(1)'",
+            "CREATE FUNCTION plain() RETURNS int STABLE LANGUAGE sql AS 'SELECT n FROM till'",
+        )
+        texts = []
+    else:
+        function = "CREATE FUNCTION {}() RETURNS int READS SQL DATA BEGIN DECLARE v int; {}; RETURN v; END"
+        db.admin.run(
+            function.format("by_row", "SELECT n INTO v FROM till FOR UPDATE"),
+            function.format("by_share", "SELECT n INTO v FROM till LOCK IN SHARE MODE"),
+            function.format("by_name", "SET v = GET_LOCK('f', 0)"),
+            function.format("by_callee", "SELECT n INTO v FROM till; SET v = by_name()"),
+            function.format("plain", "SELECT n INTO v FROM till /* not FOR UPDATE */"),
+            "CREATE VIEW locker AS SELECT by_row() AS n",
+            "CREATE TABLE hooked (id int PRIMARY KEY, n int)",
+            "INSERT INTO hooked VALUES (1, 0)",
+            "CREATE TRIGGER named BEFORE INSERT ON hooked FOR EACH ROW SET NEW.n = GET_LOCK('f', 0)",
+            "CREATE TRIGGER locking BEFORE UPDATE ON hooked FOR EACH ROW SET NEW.n = (SELECT n FROM till FOR UPDATE)",
+        )
+        texts = ["SELECT by_share()", "SELECT by_callee()", "SELECT n FROM locker", "UPDATE till SET n = by_name()"]
+        texts += ["INSERT INTO hooked VALUES (2, 0)", "UPDATE hooked SET n = 1"]
+    with block(db.rival):
+        for text in "SELECT by_row()", "SELECT by_name()", *texts:
+            got = db.rival.ask(text)
+            check(text, got.error in REFUSALS and "trust" in got.message, got)
+        check_equal("a function without a lock", db.rival.run("SELECT plain()"), ["0"])
+    check_equal("outside", db.rival.join("").run("SELECT by_row()"), ["0"])
+
+
+CASES = [
+    a_locked_parent_keeps_new_children_out,
+    nowait_fails_as_on_the_server,
+    skip_locked_passes_many_held_rows,
+    a_duplicate_of_an_undecided_row_is_a_conflict,
+    a_named_lock_lasts_until_the_decision,
+    a_lock_in_a_function_or_trigger_is_refused,
+]
+databases = [Database(kind) for kind in KINDS]
+for case in select_cases(CASES, sys.argv[5:]):
+    for database in databases:
+        print(case.__name__, database.kind, flush=True)
+        case(database)

@@ -119,6 +119,7 @@ BEGIN
     ELSIF treaty_at.settings() -> 'service_roles' ? session_user::text THEN
       PERFORM treaty_at.refuse_old_session(xid);
     END IF;
+    ignored := CASE WHEN treaty_at.has_routines() THEN treaty_at.note_multi() END;
     ignored := treaty_at.note_ended_renames();
     ignored := pg_catalog.pg_advisory_xact_lock_shared(treaty_at.join_lock(),
                                                        pg_catalog.hashtext(xid));

@@ -122,7 +122,7 @@ BEGIN
       USING ERRCODE = 'feature_not_supported';
   END IF;
   FOR place, need, key, parent_locks IN EXECUTE search ->> 'query'
-    USING texts, (SELECT relminmxid FROM pg_catalog.pg_class WHERE oid = rel)
+    USING texts, coalesce((search ->> 'oldest')::xid, (SELECT relminmxid FROM pg_catalog.pg_class WHERE oid = rel))
   LOOP
     since_last := since_last + 1;
     EXIT WHEN missing <= 0 AND since_last > further_rows;

@@ -64,7 +64,9 @@ $$;
 -- The words of a source that matter. Its comments and strings go, unless it may run a string.
 CREATE OR REPLACE FUNCTION treaty_at.code_of(source text) RETURNS text LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
-  code text := treaty_at.without_strings(source);
+  -- An EXECUTE of one constant is as good as its statement.
+  code text := treaty_at.without_strings(regexp_replace(source COLLATE "C",
+    $re$\mexecute\s+'([^']*)'(?=\s*(?:;|into\M|using\M))$re$, E'\\1\n', 'gi'));
 BEGIN
   IF code ~* $re$\mexecute\M|^\s*do\M[^$]*\Z$re$ THEN
     RETURN 'execute; ' || source;

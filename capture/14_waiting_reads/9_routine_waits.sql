@@ -5,6 +5,7 @@
 --   treaty.uses    the uses (8_routines.sql) since the last settle_uses(). Its members `seen` and `seen_at` are
 --                  a snapshot from before their first statement, and that statement's time
 --   treaty.waited  for each table's oid, the keys of the rows that treaty_at.wait() has passed since then
+--   treaty.multi   the next multixact at the join. No earlier one can have this transaction's row lock
 --   treaty.noted   the last INSERT that note_insert() has seen
 
 CREATE OR REPLACE FUNCTION treaty_at.used_tables(uses jsonb, VARIADIC words text[]) RETURNS oid[]
@@ -30,6 +31,11 @@ END $$;
 -- Sets treaty.since between two statements, and returns it.
 CREATE OR REPLACE FUNCTION treaty_at.renew_since() RETURNS text LANGUAGE sql AS $$
   SELECT pg_catalog.set_config('treaty.since', pg_catalog.pg_current_snapshot()::text, true)
+$$;
+
+CREATE OR REPLACE FUNCTION treaty_at.note_multi() RETURNS text LANGUAGE sql AS $$
+  SELECT pg_catalog.set_config('treaty.multi', coalesce(nullif(pg_catalog.current_setting('treaty.multi', true), ''),
+                               ((pg_catalog.mxid_age('1')::bigint + 1) & 4294967295)::text), true)
 $$;
 
 -- Before a statement: waits for the present holders, so that its routines do not fail on their values.
@@ -92,7 +98,8 @@ BEGIN
       ' their own, and SET LOCAL treaty.keep_locks = off for the function', rel, current_user
       USING ERRCODE = 'feature_not_supported';
   END IF;
-  PERFORM treaty_at.keep_found(jsonb_build_object('rel', rel::oid, 'query', query), keys, key_share => false);
+  PERFORM treaty_at.keep_found(jsonb_build_object('rel', rel::oid, 'query', query,
+    'oldest', nullif(current_setting('treaty.multi', true), '')), keys, key_share => false);
 END $$;
 
 -- Whether a key that a statement has sought may have been missing because of an undecided change.

@@ -35,6 +35,7 @@ BALANCE = function("balance_of(k int)", "RETURN (SELECT balance FROM account WHE
 # A schema, and a statement whose code reads the first account.
 READERS = (
     (BALANCE, "SELECT balance_of(1)"),
+    (function("f()", "EXECUTE 'SELECT max(balance) FROM account' INTO n; RETURN n"), "SELECT f()"),
     (function("f()", "; ".join([READS % "undecided", READS % "wait", READ, READS % "wait", "RETURN n"])), "SELECT f()"),
     (BALANCE, "SELECT * FROM public.balance_of (1)"),
     (BALANCE, "INSERT INTO loan VALUES (1, 2, balance_of(1))"),
@@ -90,6 +91,7 @@ BYSTANDERS = (
     (BALANCE, "SELECT balance FROM account WHERE id = 2"),
     (function("f()", f"{READS % 'undecided'}; {READ}; {READS % 'wait'}; RETURN n"), "SELECT f()"),
     (DEBIT, "SELECT debit(2)"),
+    (DEBIT + function("f()", "EXECUTE 'SELECT debit($1)' INTO n USING 2; RETURN n"), "SELECT f()"),
     (function("f(k int)", LOCKED.format("")), "SELECT f(2)"),
     (trigger("loan", "BEFORE INSERT", "INSERT INTO log VALUES (NEW.account)"), "INSERT INTO loan VALUES (1, 2, 3)"),
     (
@@ -232,6 +234,15 @@ def test_a_lock_lasts_until_the_decision(w):
             check_equal(f"{form}: {text} after the decision", answer.error, None)
             release(db, bystander), release(db, next_one)
             check_equal("what is left", db.undecided(), 0)
+
+
+def test_a_lock_that_shares_its_row_with_a_foreign_key_is_kept(w):
+    db = database(w, TABLES + function("f(k int)", "PERFORM FROM account WHERE id = k FOR SHARE; RETURN 1"), False)
+    session, other = db.direct(), db.direct()
+    other.sql("BEGIN; INSERT INTO loan VALUES (1, 1, 1), (2, 2, 2)")
+    for key in "1", "2":
+        branch(session, False, f"SELECT f({key})")
+    check_equal("the kept locks", db.root.sql("SELECT new_key FROM treaty_at.change ORDER BY changed"), "(1)\n(2)")
 
 
 def test_the_kinds_of_advisory_locks(w):

@@ -96,6 +96,8 @@ int myproxy_read_part(struct myproxy *c, struct mywire_reply *reply,
 	}
 	if (*part == MYWIRE_PART_OK) {
 		c->status = reply->ok.status;
+		if (c->toggle.is_held)
+			c->status |= MYWIRE_AUTOCOMMIT;
 		c->status_unsure = false;
 		myproxy_note_toggle(c, *message, &reply->ok);
 		if (mywire_ok_database(&reply->ok, &database))

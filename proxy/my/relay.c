@@ -302,6 +302,9 @@ static int relay_pending_reply(struct myproxy *c, struct myproxy_pending *p)
 		return rc;
 	if (p->command == MYWIRE_PING)
 		myproxy_show_failure(c);
+	if (p->command == MYWIRE_PING && c->toggle.is_held &&
+	    !myproxy_last_is_error(c))
+		myproxy_update_ok(c, 0, false); /* it must show autocommit */
 	myproxy_finish(c);
 	if (executes || p->command == MYWIRE_QUERY ||
 	    p->command == MYWIRE_PING || p->command == MYWIRE_INIT_DB ||

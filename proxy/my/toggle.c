@@ -8,7 +8,8 @@
  *
  * Directly after a COMMIT or ROLLBACK that has left nothing open, that pair has no effect. The
  * server answers it once. From then on the first SET is held back, and both are answered with
- * copies of those replies. Any other command sends the held SET ahead.
+ * copies of those replies. Any other command sends the held SET ahead, except the ping with
+ * which a pool tests an idle connection.
  *
  * This lies below the gate, which still sees every statement.
  */
@@ -85,16 +86,20 @@ bool myproxy_spares_command(struct myproxy *c, struct bytes message)
 	const bool is_alone = c->n_pending == 0 &&
 			      stream_peek(&c->s->client).len == 0 &&
 			      stream_peek(&c->s->server).len == 0;
-	const bool is_next =
-		is_alone && (step == TOGGLE_END || step == t->done + 1);
 	const bool was_held = t->is_held;
+	const enum toggle_step last = was_held ? TOGGLE_ON : t->done;
+	const bool is_next =
+		is_alone && (step == TOGGLE_END || step == last + 1);
 
+	if (was_held && is_alone && message.len == 1 &&
+	    message.data[0] == MYWIRE_PING)
+		return false;
 	t->sent = is_next ? step : TOGGLE_NONE;
 	t->done = TOGGLE_NONE;
-	t->status = c->status;
+	t->status = myproxy_status(c);
 	t->is_held = false;
 	if (is_next && step == (was_held ? TOGGLE_OFF : TOGGLE_ON) &&
-	    reply->len > 0 && reply->status == c->status &&
+	    reply->len > 0 && reply->status == t->status &&
 	    stream_supply(&c->s->server,
 			  (struct bytes){ reply->packet, reply->len })) {
 		t->is_held = !was_held;

@@ -642,6 +642,9 @@ def a_pools_autocommit_pair_is_spared_and_invisible(capabilities: int) -> None:
         """With the session state that the replies report."""
         reset_table()
         work(c)
+        for _ in range(3):
+            c.run(*cycle)
+            c.command(b"\x0e")
         c.run(*cycle * 3, "SET session_track_system_variables = ''", *cycle * 3)
         c.command(b"\x1f")
         c.run(*cycle * 3)
@@ -655,12 +658,16 @@ def a_pools_autocommit_pair_is_spared_and_invisible(capabilities: int) -> None:
         """Once a second, a check of the engine may come between the two."""
         c.run(*cycle)
         recording.clear()
-        c.run(*cycle * 3)
+        for _ in range(3):
+            check("a ping shows autocommit", c.command(b"\x0e").status & 2)
+            c.run(*cycle)
         return b"SET autocommit" not in recording.up
 
     with rolled_back(c):
         until("the server gets no SET", is_spared)
-        check("a ping shows autocommit", c.command(b"\x0e").status & 2)
+        same("the server gets each ping", recording.up.count(frame(b"\x0e")), 3)
+        c.command(b"\x0e")
+        same("autocommit after a ping", c.run("SELECT @@autocommit + 0").rows, [("1",)])
         same("the held SET went ahead", recording.up.count(b"SET autocommit=1"), 1)
 
 

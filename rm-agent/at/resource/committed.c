@@ -115,6 +115,7 @@ static int read_catalog_context(struct db *db, struct arena *arena,
 			" @@foreign_key_checks"
 			" /*!80030 , @@show_gipk_in_create_table_and_information_schema */"
 			") AS BINARY)" MY_ALL_ROWS),
+		.keep = true,
 	};
 	struct db_result r;
 	int rc = db_exec(db, &stmt, arena, &r);

@@ -9,16 +9,20 @@ import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
+import java.util.ArrayList;
 import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.UUID;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.regex.Pattern;
 import javax.sql.DataSource;
 import org.apache.seata.rm.RMClient;
@@ -30,7 +34,8 @@ import treaty.Treaty;
 
 /**
  * The same JDBC code with plain SQL, Seata's client and Treaty's package. The arguments are checkout.txt and the number
- * of clients. Each line of input is "plain|seata|treaty PAYER_URL PAYEE_URL transfer|checkout SECONDS". Its answer is the
+ * of clients. Each line of input is "plain|seata|treaty PAYER_URL PAYEE_URL", and then "hold COUNT", "release", or
+ * "transfer|checkout|sum SECONDS RATE DECLINE_EVERY", where 0 means no limit and no declines. Its answer is the
  * number of transactions that committed, and of those that were declined. Any other failure ends the program.
  */
 public final class Load {
@@ -40,10 +45,15 @@ public final class Load {
     private static final List<Statement> TRANSFER = List.of(
             Statement.parse("payer 1 UPDATE account SET balance = balance - :one WHERE id = :buyer"),
             Statement.parse("payee 1 UPDATE account SET balance = balance + :one WHERE id = :buyer"));
+    /** A limit for each buyer, over tables that all checkouts write. */
+    private static final Statement SUM = Statement.parse("payer 1 SELECT sum(order_line.quantity) FROM order_line"
+            + " JOIN orders ON orders.id = order_line.order_id WHERE orders.customer_id = :buyer");
 
     private final Treaty treaty = Treaty.builder().application("shop").build();
     private final Map<String, DataSource> pools = new HashMap<>();
     private final List<Statement> checkout;
+    private final Map<String, List<Statement>> programs;
+    private final List<Holder> holders = new ArrayList<>();
     private final int clients;
     private final ExecutorService threads = Executors.newCachedThreadPool();
     private final AtomicInteger serial = new AtomicInteger();
@@ -54,6 +64,12 @@ public final class Load {
 
     private interface Work {
         void run() throws SQLException;
+    }
+
+    private record Site(String way, DataSource payer, DataSource payee) {
+    }
+
+    private record Holder(CompletableFuture<Void> released, Future<?> ended) {
     }
 
     /** A line of checkout.txt. */
@@ -97,6 +113,9 @@ public final class Load {
     private Load(Path statements, int clients) throws IOException {
         this.checkout = Files.readAllLines(statements).stream().filter(line -> !line.startsWith("#"))
                 .map(Statement::parse).toList();
+        var withSum = new ArrayList<>(checkout);
+        withSum.add(0, SUM);
+        this.programs = Map.of("transfer", TRANSFER, "checkout", checkout, "sum", withSum);
         this.clients = clients;
     }
 
@@ -151,34 +170,85 @@ public final class Load {
         }
     }
 
-    private String run(String way, DataSource payer, DataSource payee, boolean isCheckout, double seconds) throws Exception {
-        List<Statement> statements = isCheckout ? checkout : TRANSFER;
+    private static Map<String, Object> values(long buyer, long product) {
+        return new HashMap<>(Map.of("one", 1, "state", "new", "buyer", buyer, "product", product,
+                "email", "c" + buyer + "@example.com", "token", UUID.randomUUID().toString()));
+    }
+
+    private String run(Site site, List<Statement> statements, double seconds, double rate, int declineEvery) throws Exception {
         var committed = new AtomicInteger();
         var declined = new AtomicInteger();
+        var nextStart = new AtomicLong(System.nanoTime());
         long end = System.nanoTime() + (long) (seconds * 1e9);
         Callable<Void> client = () -> {
-            while (System.nanoTime() < end) {
+            while (true) {
+                long start = rate > 0 ? nextStart.getAndAdd((long) (1e9 / rate)) : System.nanoTime();
+                if (start >= end) {
+                    return null;
+                }
+                TimeUnit.NANOSECONDS.sleep(start - System.nanoTime());
                 int number = serial.incrementAndGet();
-                long buyer = number * 37L % BUYERS; // concurrent transactions write different rows
-                Map<String, Object> values = new HashMap<>(Map.of("one", 1, "state", "new", "buyer", buyer,
-                        "product", number * 37L % PRODUCTS, "email", "c" + buyer + "@example.com",
-                        "token", UUID.randomUUID().toString()));
+                // Concurrent transactions write different rows.
+                Map<String, Object> values = values(number * 37L % BUYERS, number * 37L % PRODUCTS);
                 try {
-                    global(way, () -> {
-                        local(payer, "payer", statements, values, false);
-                        local(payee, "payee", statements, values, isCheckout && number % 10 == 0);
+                    global(site.way, () -> {
+                        local(site.payer, "payer", statements, values, false);
+                        local(site.payee, "payee", statements, values, declineEvery > 0 && number % declineEvery == 0);
                     });
                     committed.incrementAndGet();
                 } catch (Declined e) {
                     declined.incrementAndGet();
                 }
             }
-            return null;
         };
         for (Future<Void> result : threads.invokeAll(Collections.nCopies(clients, client))) {
             result.get();
         }
         return committed + " " + declined;
+    }
+
+    /** Leaves checkouts undecided, each with a buyer and a product that the load does not use. */
+    private String hold(Site site, int count) throws Exception {
+        for (int i = 0; i < count; i++) {
+            Map<String, Object> values = values(BUYERS + i, PRODUCTS + i);
+            var written = new CompletableFuture<Void>();
+            var released = new CompletableFuture<Void>();
+            Future<?> ended = threads.submit(() -> {
+                try {
+                    global(site.way, () -> {
+                        local(site.payer, "payer", checkout, values, false);
+                        local(site.payee, "payee", checkout, values, false);
+                        written.complete(null);
+                        released.join();
+                        throw new Declined();
+                    });
+                } catch (Exception e) {
+                    written.completeExceptionally(e);
+                }
+            });
+            written.get();
+            holders.add(new Holder(released, ended));
+        }
+        return "0 0";
+    }
+
+    private String release() throws Exception {
+        for (Holder holder : holders) {
+            holder.released.complete(null);
+            holder.ended.get();
+        }
+        holders.clear();
+        return "0 0";
+    }
+
+    private String answer(String[] words) throws Exception {
+        var site = new Site(words[0], pool(words[0], words[1]), pool(words[0], words[2]));
+        return switch (words[3]) {
+            case "hold" -> hold(site, Integer.parseInt(words[4]));
+            case "release" -> release();
+            default -> run(site, programs.get(words[3]), Double.parseDouble(words[4]), Double.parseDouble(words[5]),
+                    Integer.parseInt(words[6]));
+        };
     }
 
     public static void main(String[] arguments) throws Exception {
@@ -193,9 +263,7 @@ public final class Load {
         }
         var input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         for (String line = input.readLine(); line != null; line = input.readLine()) {
-            String[] words = line.split(" ");
-            System.out.println(load.run(words[0], load.pool(words[0], words[1]), load.pool(words[0], words[2]),
-                    words[3].equals("checkout"), Double.parseDouble(words[4])));
+            System.out.println(load.answer(line.split(" ")));
         }
         Runtime.getRuntime().halt(0);
     }

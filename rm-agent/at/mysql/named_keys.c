@@ -506,7 +506,7 @@ struct duplicate {
 	struct bytes index; /* MySQL puts the table's name in front */
 	struct bytes
 		value; /* of its columns, joined by '-'; .data NULL: not shown in full */
-	const struct unique *key; /* of that index; NULL: any */
+	struct unique key; /* of that index; without columns: any */
 };
 
 /* The text that ends at the last quote of *rest, which is shortened to what precedes it. */
@@ -553,22 +553,37 @@ static bool is_of_index(const struct duplicate *d, struct bytes name)
 	       (start == 0 || d->index.data[start - 1] == '.');
 }
 
-/* Sets d->key. False if it may be of an index on expressions or prefixes, whose values name no row. */
-static bool find_duplicated_key(const struct target *t, struct duplicate *d)
+/* Sets d->key. *is_odd: it may be of an index on expressions or prefixes, whose values name no row. */
+static int find_duplicated_key(struct work *w, struct duplicate *d,
+			       bool *is_odd)
 {
+	struct target *t = w->target;
+	int rc;
+
+	/* Without a query, which would clear the statement's diagnostics. */
+	if (t->cat.primary && is_of_index(d, BYTES("PRIMARY"))) {
+		d->key = (struct unique){ .columns = t->table->key,
+					  .n = t->table->n_key };
+		return OK;
+	}
+	rc = target_load_unique(t, w->at->db);
+	if (rc != OK)
+		return at_fail_db(w->at, rc, "reading the catalog");
 	for (size_t i = 0; i < t->n_uniques; i++)
 		if (t->uniques[i].index.len &&
 		    is_of_index(d, t->uniques[i].index))
-			d->key = &t->uniques[i];
-	return d->key || (!t->odd_unique && t->n_expression_keys == 0);
+			d->key = t->uniques[i];
+	*is_odd = d->key.n == 0 && (t->odd_unique || t->n_expression_keys > 0);
+	return OK;
 }
 
 static bool may_be_duplicated(const struct duplicate *d,
 			      const struct named_key *k)
 {
-	return !d->key || (d->key->n == k->n_columns &&
-			   memcmp(d->key->columns, k->columns,
-				  k->n_columns * sizeof *k->columns) == 0);
+	return d->key.n == 0 ||
+	       (d->key.n == k->n_columns &&
+		memcmp(d->key.columns, k->columns,
+		       k->n_columns * sizeof *k->columns) == 0);
 }
 
 /* A column's value as the error shows it. False if that may have lost something. */
@@ -642,11 +657,8 @@ static int add_written_keys(struct work *w, struct equalities *e,
 	const size_t n_rows = w->st->source == SQL_FROM_SET ? 1 : w->st->n_rows;
 	int rc = load_keyed_target(w, &w->st->target);
 
-	if (rc == OK && d && w->target) {
-		rc = at_db_code(w->at, target_load_unique(w->target, w->at->db),
-				"reading the catalog");
-		*is_unnamed = rc == OK && !find_duplicated_key(w->target, d);
-	}
+	if (rc == OK && d && w->target)
+		rc = find_duplicated_key(w, d, is_unnamed);
 	for (size_t u = 0;
 	     rc == OK && w->target && u <= w->target->cat.n_uniques; u++) {
 		struct named_key k;

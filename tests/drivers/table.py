@@ -85,7 +85,7 @@ CLIENTS = [
         "node",
         "prisma",
         PG + MY,
-        "with the `pg` and `mariadb` adapters; a pool needs [an extension](typescript.md#orms)",
+        "with the `pg` and `mariadb` adapters; [a pool](typescript.md#prisma) needs the `pg` adapter",
     ),
     Client("activerecord", "ActiveRecord (Rails)", "ruby", "", PG + MY, "many-to-many, on a join table without a key"),
     Client("eloquent", "Eloquent (Laravel)", "php", "", PG + MY, "many-to-many, on a pivot table without a key"),

@@ -14,6 +14,7 @@ import {
 	WorkTracker,
 } from './hook.js';
 import { findMikroOrm } from './orms/mikro-orm.js';
+import { hookPrisma } from './orms/prisma.js';
 import { type Callback, checkQuery, type Client, endAbandoned, PgCall, PgWire, type Submittable } from './pg-wire.js';
 import { checkSettings } from './settings.js';
 import { TestSession } from './testing/session.js';
@@ -31,6 +32,7 @@ const addressOf = ({ host, port, database, user }: Client) => JSON.stringify([ho
 export function hookPg<T extends { query: unknown; connect: unknown }>(target: T): T {
 	checkSettings();
 	findMikroOrm();
+	hookPrisma();
 	if ('totalCount' in target && hasMethod(target, 'prependListener')) {
 		if (!markHooked(target)) return target;
 		let address = '';

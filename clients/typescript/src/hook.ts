@@ -44,8 +44,7 @@ export function transactionGuard(): (set: string, inTransaction: boolean) => Err
 
 export function mismatchError(xid = 'no global transaction', atBegin = 'no global transaction'): Error {
 	return new Error(
-		`this statement runs in ${xid}, but its local transaction began in ${atBegin}; ` +
-			'begin and commit it inside the block. With Prisma, use the extension from the guide',
+		`this statement runs in ${xid}, but its local transaction began in ${atBegin}; begin and commit it inside the block`,
 	);
 }
 

@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { PrismaPg } from '@prisma/adapter-pg';
-import { PrismaClient } from '@prisma/client';
+import { Prisma, PrismaClient } from '@prisma/client';
 import pg from 'pg';
 import { hookPg, isConflict, outside, Treaty, withXid } from 'treaty';
 
@@ -37,7 +37,7 @@ const forms = {
 			await together();
 			await tx.items.create({ data: { id } });
 		}),
-	array: (prisma, id) => prisma.$transaction([prisma.items.count(), prisma.items.create({ data: { id } })]),
+	array: (prisma, id) => prisma.$transaction([prisma.items.count({ where: { id } }), prisma.items.create({ data: { id } })]),
 };
 
 /** Runs 30 requests at once, and checks that each rollback removes its own row and no other. Returns their errors. */
@@ -59,16 +59,44 @@ async function runRequests(prisma, write) {
 	return results.flatMap(({ reason }) => reason ?? []);
 }
 
-for (const [name, write] of Object.entries(forms))
-	await test(`the guide's extension keeps each request in its own transaction: ${name}`, async () => {
-		assert.deepEqual(await runRequests(clientOfTheGuide(), write), []);
-	});
+const awaiting = (before) => ({ query: { $allOperations: async ({ args, query }) => (await before(), query(args)) } });
+const clients = {
+	"the guide's client": clientOfTheGuide,
+	"0.9.0's extension": () => clientOfTheGuide().$extends(awaiting(() => new Promise(setImmediate))),
+};
+for (const [kind, client] of Object.entries(clients))
+	for (const [name, write] of Object.entries(forms))
+		await test(`${kind} keeps each request in its own transaction: ${name}`, async () => {
+			assert.deepEqual(await runRequests(client(), write), []);
+		});
 
-await test('without the extension, a misplaced statement of an interactive transaction fails', async () => {
-	const prisma = new PrismaClient({ adapter: new PrismaPg(hookPg(new pg.Pool({ connectionString, max: 2 }))), transactionOptions: { maxWait: 90_000, timeout: 90_000 } });
-	const errors = await runRequests(prisma, forms.interactive);
+await test("findUnique() runs in its caller's transaction", async () => {
+	const [prisma, id] = [clientOfTheGuide(), randomUUID()];
+	const xids = [await treaty.begin('first'), await treaty.begin('second')];
+	for (const xid of xids) await withXid(xid, () => prisma.items.create({ data: { id: id + xids.indexOf(xid) } }));
+	// In the other transaction, the read would wait for its row.
+	const found = await Promise.all(xids.map((xid) => withXid(xid, async () => await prisma.items.findUnique({ where: { id: id + xids.indexOf(xid) } }))));
+	assert.deepEqual(found.map((row) => row.id), [id + 0, id + 1]);
+	for (const xid of xids) await treaty.rollback(xid, { waitMs: 60_000 });
+});
+
+await test('an extension that resumes two requests in one tick is refused only where Prisma would mix them', async () => {
+	const shared = () => {
+		const answer = sleep(300);
+		return clientOfTheGuide().$extends(awaiting(() => answer));
+	};
+	const errors = await runRequests(shared(), forms.array);
 	assert.notEqual(errors.length, 0);
-	for (const error of errors) assert.match(error.message, /local transaction began/);
+	for (const error of errors) assert.match(error.message, /await new Promise\(setImmediate\)/);
+	assert.deepEqual(await runRequests(shared(), forms.plain), []);
+});
+
+await test("an instrumentation's helper gets its spans, and mixes no requests", async () => {
+	const spans = new Set();
+	const helper = { isEnabled: () => true, getTraceParent: () => '00-10-10-00', getActiveContext() {}, runInChildSpan: (span, work) => (spans.add(span.name ?? span), work()) };
+	globalThis[`V${Prisma.prismaVersion.client.split('.')[0]}_PRISMA_INSTRUMENTATION`] = { helper };
+	assert.deepEqual(await runRequests(clientOfTheGuide(), forms.array), []);
+	for (const name of ['transaction', 'operation', 'serialize', 'db_query']) assert.ok(spans.has(name), name);
 });
 
 await test("Prisma's errors for a lock conflict are recognised", async () => {

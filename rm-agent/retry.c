@@ -106,6 +106,8 @@ static bool end_attempt(struct attempt *a, int rc, bool is_last)
 	/* The undo may need that local transaction's rows, so nothing waits for it. */
 	const bool is_open = pending_is_open(tx->pending) || tx->open > 0;
 
+	if (rc < 0 && tx->scope->was_busy)
+		scope_conflict(tx->scope, 0, treaty_last_error());
 	if (rc == OK && tx->state != TX_COMMITTED)
 		rc = commit_attempt(tx);
 	if (tx->state == TX_COMMITTED && rc == OK) {
@@ -194,7 +196,8 @@ static int run_joined(struct treaty_tx *tx,
 	tx->is_lent = true;
 	rc = work(tx, ctx);
 	j.has_returned = true;
-	if (rc == E_CONFLICT || rc == E_DEADLOCK)
+	if (rc == E_CONFLICT || rc == E_DEADLOCK ||
+	    (rc < 0 && tx->scope->was_busy))
 		scope_conflict(tx->scope, 0, treaty_last_error());
 	else if (rc != OK)
 		scope_lose(

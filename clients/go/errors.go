@@ -54,7 +54,7 @@ func (e *hungError) Error() string {
 }
 
 // IsConflict reports whether err is or wraps a lock conflict: [ErrConflict],
-// SQLSTATE 40001 or 40P01, or MySQL's error 1213 or 1205.
+// SQLSTATE 40001 or 40P01, the 55P03 of NOWAIT for an undecided row, or MySQL's error 1213 or 1205.
 func IsConflict(err error) bool { return scope.IsConflict(err) }
 
 // Errors of the caller, for which nothing is sent.

@@ -64,7 +64,7 @@ func serveHeld(next http.Handler, w http.ResponseWriter, r *http.Request, s *sco
 			if !finished && s.Mark(h.header.Values) == scope.RefusedMark {
 				w.Header().Set(scope.RefusedMark, s.Execution.Token) // it may be an inner middleware's
 			}
-			h.mark(w.Header(), true) // for the response of outer code, such as a recovery middleware
+			h.mark(w.Header(), http.StatusInternalServerError) // for the response of outer code, such as a recovery middleware
 		}
 	}()
 	next.ServeHTTP(h, r)
@@ -99,13 +99,13 @@ func serveHeld(next http.Handler, w http.ResponseWriter, r *http.Request, s *sco
 	}
 	if finished = true; h.failure == nil {
 		replaceHeader(w.Header(), h.header) // for trailers
-		h.mark(w.Header(), h.status >= 400) // gin sends the header only now
+		h.mark(w.Header(), h.status)        // gin sends the header only now
 	}
 }
 
 // mark adds the headers for the caller's package.
-func (h *heldResponse) mark(header http.Header, isError bool) {
-	markConflict(header, h.scope, isError)
+func (h *heldResponse) mark(header http.Header, status int) {
+	markConflict(header, h.scope, status)
 	h.sentMark = setMark(header, h.scope)
 	if h.receipt != "" && h.sentMark == "" {
 		header.Set(receiptHeader, h.receipt)
@@ -180,7 +180,7 @@ func (h *heldResponse) refuseReads() bool {
 		return false
 	}
 	h.status, h.released, h.sent, h.failure, h.receipt = http.StatusInternalServerError, true, true, refusal, ""
-	h.mark(h.inner.Header(), true)
+	h.mark(h.inner.Header(), http.StatusInternalServerError)
 	logf(nil, "%v", refusal)
 	answerError(h.inner, h.status, "Refused", refusal.Error())
 	return true
@@ -194,12 +194,12 @@ func (h *heldResponse) release(failure error) {
 	h.released, h.sent, h.failure = true, true, failure
 	if failure != nil {
 		h.receipt = ""
-		h.mark(h.inner.Header(), true)
+		h.mark(h.inner.Header(), http.StatusInternalServerError)
 		answerUnfinished(h.inner, h.scope.XID, failure)
 		return
 	}
 	replaceHeader(h.inner.Header(), h.snapshot)
-	h.mark(h.inner.Header(), h.status >= 400)
+	h.mark(h.inner.Header(), h.status)
 	h.inner.WriteHeader(h.status)
 	if len(h.body) > 0 {
 		_, _ = h.inner.Write(h.body) // the next Write reports a lost connection

@@ -31,8 +31,8 @@ func conflictMarks(xid, row string) [][2]string {
 }
 
 // markConflict adds those headers if the request has met a conflict.
-func markConflict(header http.Header, s *scope.Scope, isError bool) {
-	if s.ReportsConflict(isError) {
+func markConflict(header http.Header, s *scope.Scope, status int) {
+	if s.ReportsConflict(status >= 400) || (status == http.StatusLocked || status >= 500) && s.WasBusy.Load() {
 		for _, mark := range conflictMarks(s.XID, s.Row()) {
 			header.Set(mark[0], mark[1])
 		}

@@ -249,7 +249,9 @@ int treaty_serve_end(struct treaty_tx *tx, int status, treaty_header_put put,
 		put_receipt(s, put, response);
 	else if (s->has_refused)
 		put(response, HEADER_REFUSED, s->token);
-	else if (s->has_conflict && !tx->is_mark)
+	else if ((s->has_conflict ||
+		  (s->was_busy && (status == 423 || status >= 500))) &&
+		 !tx->is_mark)
 		put(response, HEADER_CONFLICT, tx->xid);
 	else if (passes_decline_on(tx))
 		put(response, HEADER_THROWN, s->token);

@@ -92,6 +92,12 @@ void scope_note_conflict(struct treaty_tx *tx, uint64_t statement_hash,
 		scope_conflict(tx->scope, statement_hash, why);
 }
 
+void scope_note_busy(struct treaty_tx *tx)
+{
+	if (scope_is_watched(tx))
+		tx->scope->was_busy = true;
+}
+
 void scope_note_loss(struct treaty_tx *tx, const char *why)
 {
 	if (scope_is_watched(tx))

@@ -36,7 +36,8 @@ struct scope {
 	bool has_stray_write; /* a native one was sent, and no rollback undoes it */
 	bool has_decline;     /* a callee's thrown decline was handed over */
 	bool has_dropped;     /* until .dropped_hash succeeds */
-	bool has_conflict;      /* until .conflict_hash succeeds */
+	bool has_conflict; /* until .conflict_hash succeeds */
+	bool was_busy; /* a statement with NOWAIT met one; it counts only if the work fails */
 	uint64_t conflict_hash; /* of a statement; 0: nothing overcomes it */
 	uint64_t dropped_hash;  /* likewise */
 	char why[600];
@@ -74,6 +75,7 @@ void scope_conflict(struct scope *s, uint64_t statement_hash, const char *why);
 /* For the modes. They do nothing unless the scope watches; `tx` may be NULL. */
 void scope_note_conflict(struct treaty_tx *tx, uint64_t statement_hash,
 			 const char *why);
+void scope_note_busy(struct treaty_tx *tx);
 void scope_note_drop(struct treaty_tx *tx, uint64_t statement_hash,
 		     const char *why);
 void scope_note_loss(struct treaty_tx *tx, const char *why);

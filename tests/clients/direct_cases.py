@@ -380,7 +380,7 @@ def only_a_locking_statement_waits_for_the_locked_rows(s: Service, hook: str) ->
             *(
                 (True, hidden, text)
                 for text in (
-                    none + " for/* /* */ */no--\nKey\tupdate OF items nowait",
+                    none + " for/* /* */ */no--\nKey\tupdate OF items",
                     f"WITH a AS ({none} FOR SHARE SKIP LOCKED) TABLE a",
                     f"DO $$ BEGIN PERFORM FROM ({none} FOR -- x\n UPDATE) a; END $$",
                 )

@@ -14,6 +14,7 @@ GATE = 64  # an advisory lock
 SCHEMA = [
     *TABLES,
     "CREATE TABLE deferred (id text, UNIQUE (id) DEFERRABLE INITIALLY DEFERRED)",
+    "CREATE TABLE quiet (id text PRIMARY KEY, n int)",  # for code that waits for all rows of a table
     "CREATE TABLE postponed (id text)",
     "CREATE FUNCTION put(id text) RETURNS int LANGUAGE sql AS 'INSERT INTO items (id) VALUES ($1) RETURNING n'",
     "CREATE PROCEDURE store(id text) LANGUAGE sql AS 'INSERT INTO items (id) VALUES ($1)'",

@@ -1,7 +1,11 @@
 """The rows of a locking read stay locked until the decision. tests/live/capture/kept_locks.py has the rules."""
 
-from cases import Service, about_probes, block, direct_case, in_every_way, outside, same, sql, unique
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from cases import Service, about_probes, block, catch, direct_case, in_every_way, outside, same, sql, unique
 from direct_cases import UNDECIDED
+from swallowed_cases import call
 from world import fetch, until
 
 
@@ -46,6 +50,45 @@ def a_blocks_own_outside_write_of_a_kept_row_is_refused(s: Service, hook: str) -
         assert "own outside block or TCC try" in answer["error"]["text"], answer
         (xid,) = answer["results"]  # so retry has not repeated it
         same(s.tc.outcome(xid), "Rollbacked")
+
+
+@in_every_way
+def nowait_fails_at_once_and_may_be_caught(s: Service, hook: str) -> None:
+    item, other, holder = new_item(s, hook), new_item(s, hook), s.tc.begin()
+    s.run(sql(hook, "commit", f"UPDATE items SET n = 0 WHERE id = '{item}'"), xid=holder)
+    write = sql(hook, "commit", f"UPDATE items SET n = n + 1 WHERE id = '{other}'")
+    for local in "auto", "commit":
+        busy, began = sql(hook, local, lock(item) + " NOWAIT"), time.monotonic()
+        s.run(block(catch(busy), write))
+        assert time.monotonic() - began < 8, "it has waited for treaty.lock_wait"
+        same(call(s, catch(busy), write), (200, False))
+    rows = s.world.sql[s.info["hooks"][hook]]
+    same(rows(f"SELECT n FROM items WHERE id = '{other}'"), [("104",)])
+    same(s.tc.decide(holder, "rollback"), "Rollbacked")
+
+
+@direct_case
+def nowait_is_a_conflict_if_its_error_leaves_the_block(s: Service, hook: str) -> None:
+    item, holder, name = new_item(s, hook), s.tc.begin(), unique()
+    busy = sql(hook, "commit", lock(item) + " NOWAIT")
+    s.run(sql(hook, "commit", lock(item)), xid=holder)
+    s.run(block(busy), error="conflict")
+    assert call(s, busy, headers={"TX-Call": "w0123456789abcdef"}, throws=True) in ((500, True), (423, True))
+    with ThreadPoolExecutor(1) as pool:
+        running = pool.submit(s.run, block(busy, attempts=50, name=name))
+        until("a second attempt", lambda: running.done() or len(s.tc.named(name)) > 1)
+        same(s.tc.decide(holder, "rollback"), "Rollbacked")
+        running.result()
+
+
+@direct_case
+def nowait_ends_with_its_statement(s: Service, hook: str) -> None:
+    item, free, holder = new_item(s, hook), new_item(s, hook), s.tc.begin()
+    s.run(sql(hook, "commit", lock(item)), xid=holder)
+    impatient = "SET LOCAL treaty.lock_wait = '1ms'"
+    # A wait that ends is a swallowed conflict, as NOWAIT's error would not be.
+    s.run(block(catch(sql(hook, "commit", impatient, lock(free) + " NOWAIT", lock(item)))), error="conflict")
+    same(s.tc.decide(holder, "rollback"), "Rollbacked")
 
 
 @direct_case

@@ -6,7 +6,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Any
 
-from cases import Service, about_probes, block, pooled_case, same, sql, unique
+from cases import Service, about_probes, block, direct_case, pooled_case, same, sql, unique
 from queue_cases import QueueRelay
 from world import fetch, until
 
@@ -14,14 +14,15 @@ from world import fetch, until
 class Row:
     """A row with n = 1, which a holder sets to 0. A reader queues for it."""
 
-    def __init__(self, s: Service) -> None:
+    def __init__(self, s: Service, table: str = "items") -> None:
+        self.table = table
         self.reader, self.db, self.tc, self.holder, self.id = s, s.world, s.tc, s.tc.begin(), unique()
-        self.db.admin(f"INSERT INTO items VALUES ('{self.id}', 1)")
+        self.db.admin(f"INSERT INTO {table} VALUES ('{self.id}', 1)")
         # The plan has this text, so the hook must quote it.
         self.where = f"WHERE id IN ('{self.id}', 'it''s \\ $$ \"é\"') AND n = 1"
 
     def hold(self) -> None:
-        write = f"UPDATE items SET n = 0 WHERE id = '{self.id}'"
+        write = f"UPDATE {self.table} SET n = 0 WHERE id = '{self.id}'"
         body = self.db.admin(f"BEGIN; SELECT treaty_at.join('{self.holder}'); {write}")[0][0]
         self.tc.api(f"transactions/{self.holder}/branches", json.loads(body))
         self.db.admin("COMMIT")
@@ -40,7 +41,7 @@ class Row:
         same((step, running.result()[1]["error"], has_waited), (step, None, True))
 
     def values(self) -> list[int]:
-        return [int(n) for (n,) in self.db.admin(f"SELECT n FROM items WHERE id LIKE '{self.id}%' ORDER BY id")]
+        return [int(n) for (n,) in self.db.admin(f"SELECT n FROM {self.table} WHERE id LIKE '{self.id}%' ORDER BY id")]
 
 
 @pooled_case
@@ -56,6 +57,40 @@ def reads_wait_for_a_row_that_a_holder_hides(s: Service, hook: str) -> None:
         with row.read(sql(hook, local, f"{text} {row.where}"), decision):
             pass
         same((text, row.values()), (text, expected))
+
+
+@direct_case
+def reads_wait_in_a_do_block_and_a_procedure(s: Service, hook: str) -> None:
+    for local in "auto", "commit":
+        row = Row(s, "quiet")
+        copy = f"INSERT INTO quiet SELECT id || '-copy', n FROM quiet {row.where}"
+        row.db.admin(f"CREATE PROCEDURE copy_{row.id}() LANGUAGE sql AS $body$ {copy} $body$")
+        row.hold()
+        text = f"DO $body$ BEGIN {copy}; END $body$" if local == "auto" else f"CALL copy_{row.id}()"
+        with row.read(sql(hook, local, text), "rollback"):
+            pass
+        same((text, row.values()), (text, [1, 1]))
+
+
+@direct_case
+@about_probes
+def a_plain_read_is_repeated_within_its_local_transaction(s: Service, hook: str) -> None:
+    """The second holder begins while the first probe waits, and rolls back. The block has one attempt."""
+    for clause, error in ("", None), ("AND gate() = 0", "conflict"):
+        first, second = Row(s), Row(s)
+        text = f"SELECT count(*)::text FROM items WHERE id IN ('{first.id}', '{second.id}') AND n = 1 {clause}"
+        step = {"do": "query", "hook": hook, "local": "commit", "text": text, "values": []}
+        first.hold()
+        with ThreadPoolExecutor(1) as pool:
+            running = pool.submit(fetch, s.url + "/run", {"steps": [block(step)], "client": {}})
+            first.db.await_session("query ~ 'before_read' AND wait_event = 'PgSleep'")
+            second.hold()
+            s.tc.decide(first.holder, "commit")
+            first.db.await_session("query ~ 'after_read' AND wait_event = 'PgSleep'")
+            s.tc.decide(second.holder, "rollback")
+        answer = running.result()[1]
+        same((clause, answer["error"] and answer["error"]["kind"]), (clause, error))
+        same(answer["results"][1:], [] if error else ["1"])
 
 
 @pooled_case

@@ -10,15 +10,15 @@ from queue_cases import service_with
 from world import LIMIT_S, LONG, Relay, until
 
 
-def call(s: Service, *steps: Any) -> tuple[int, bool]:
+def call(s: Service, *steps: Any, headers: dict[str, str] | None = None, **options: Any) -> tuple[int, bool]:
     """Acts as a caller that trusts the status. Returns it, and whether the response tells of a conflict."""
     xid = s.tc.begin()
     with closing(http.client.HTTPConnection(s.url.removeprefix("http://"), timeout=LIMIT_S)) as connection:
         connection.request(
             "POST",
             "/run",
-            json.dumps({"steps": steps, "client": {}}),
-            {"Content-Type": "application/json", "TX-XID": xid, "TX-Queue": xid},
+            json.dumps({"steps": steps, "client": {}, **options}),
+            {"Content-Type": "application/json", "TX-XID": xid, "TX-Queue": xid, **(headers or {})},
         )
         response = connection.getresponse()
         response.read()

@@ -4,6 +4,7 @@
 // the request's scope, and the middleware adds `conflictHeaders()` to whatever error response follows.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { conflictRow, isConflict, rowToken, TreatyError, warn } from './errors.js';
+import { isBusy } from './receipts/swallowed.js';
 import type { Scope } from './scope.js';
 import type { Transport } from './transport.js';
 
@@ -22,13 +23,14 @@ const NEW_ROW = '/new_';
 const REFUSAL_STATES: unknown[] = ['0A000', '25000', '58000'];
 
 /** Notes a request's error, if it is a conflict or a refusal. A block notes only the row, because `retry()` sees its error. */
-export function noteError(scope: Scope | undefined, error: unknown): void {
+export function noteError(scope: Scope | undefined, error: unknown, sql?: unknown): void {
 	if (!scope || !error) return;
 	const { code, sqlState } = error as { code?: unknown; sqlState?: unknown };
 	if (REFUSAL_STATES.includes(sqlState ?? code)) scope.drop(error);
 	if (!isConflict(error)) return;
-	scope.drop(error);
 	scope.conflictRow = conflictRow(error) ?? scope.conflictRow;
+	if (isBusy(sql, error)) return void (scope.wasBusy = true);
+	scope.drop(error);
 	if (scope.kind === 'request') scope.conflicted = true;
 }
 
@@ -41,7 +43,8 @@ export function noteResponse(scope: Scope | undefined, headers: Pick<Headers, 'g
 
 /** The headers to set on the request's response. */
 export function conflictHeaders(scope: Scope, status: number): [string, string][] {
-	if (scope.execution ? !scope.hasConflict : !scope.conflicted || status < 400) return [];
+	const conflicted = scope.execution ? scope.hasConflict : scope.conflicted && status >= 400;
+	if (!conflicted && !(scope.wasBusy && (status === 423 || status >= 500))) return [];
 	const mark: [string, string] = [CONFLICT_HEADER, scope.xid];
 	return scope.conflictRow === undefined ? [mark] : [mark, [ROW_HEADER, scope.conflictRow]];
 }

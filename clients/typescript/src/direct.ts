@@ -65,6 +65,8 @@ export interface Call {
 /** What the connections to one database share. */
 export interface Target {
 	compiledProbes?: ProbeCache;
+	/** Of capture's functions, when a connection last asked. */
+	captureVersion?: number;
 }
 
 type ServerError = Error & { code?: string; hint?: string; severity?: string };
@@ -75,6 +77,11 @@ const CAPTURE_VERSION_MIN = 5;
 const STRICT_SETTING =
 	"SELECT coalesce(nullif(pg_catalog.current_setting('treaty.strict', true), ''), treaty_at.is_enforced()::text)";
 const AFTER_READ = 'treaty_at.after_read()';
+/** The first version with after_read_or_repeat(). */
+const REREAD_VERSION = 6;
+const REREADS_MAX = 10;
+/** A plan does not show these effects. */
+const CREATES = /\b(?:DECLARE|INTO)\b/i;
 const UNWRITTEN = 'nothing written';
 /** In the seal's result for a branch that has changed nothing. */
 const ONLY_LOCKS = /"verb" *: *"LOCK"/;
@@ -87,14 +94,15 @@ export function isRealServer(error: unknown): boolean {
 }
 
 /** Throws unless the database has a capture that the package can use. Without any, it throws the server's refusal of the SET, with advice. */
-export async function requireCapture(wire: Wire, refusal: Error): Promise<void> {
+export async function requireCapture(wire: Wire, target: Target, refusal: Error): Promise<void> {
 	// This query keeps the next from failing: the first version of capture has no version().
 	const state = await wire.query(
 		"SELECT CASE WHEN pg_catalog.to_regprocedure('treaty_at.seal(text)') IS NULL THEN 'absent'" +
 			" WHEN pg_catalog.to_regprocedure('treaty_at.version()') IS NULL THEN 'old' ELSE 'versioned' END",
 	);
 	if (state === 'absent') throw lacksCapture(refusal);
-	if (state === 'versioned' && Number(await wire.query('SELECT treaty_at.version()')) >= CAPTURE_VERSION_MIN) return;
+	target.captureVersion = state === 'versioned' ? Number(await wire.query('SELECT treaty_at.version()')) : 1;
+	if (target.captureVersion >= CAPTURE_VERSION_MIN) return;
 	throw unsupported(
 		`capture's functions in the database ${wire.database} are too old for this package; run "treaty at install DSN" again`,
 	);
@@ -188,7 +196,7 @@ export class Issued {
 	}
 
 	finish(error?: unknown): void {
-		noteError(this.scope, error);
+		noteError(this.scope, error, this.sql);
 		this.#work?.(error);
 	}
 }
@@ -306,12 +314,14 @@ export class DirectSession {
 	async #runWrapped(xid: string, issued: Issued, call: Call): Promise<void> {
 		const deadline = performance.now() + REPEAT_MS.total;
 		for (let pauseMs = REPEAT_MS.first; ; pauseMs = Math.min(pauseMs * 2, REPEAT_MS.max)) {
-			let step: 'statement' | 'seal' | 'commit' = 'statement';
+			let step = 'statement' as 'statement' | 'seal' | 'commit';
 			try {
 				await this.#join(xid, issued, 'BEGIN; ');
-				const { tag, wait } = await this.#send(issued, call, issued.text.lock);
-				step = 'seal';
-				if (tag !== undefined && wait) await this.#wait(wait, call);
+				await this.#withNowait(issued, async () => {
+					const { tag, wait } = await this.#send(issued, call, issued.text.lock);
+					step = 'seal';
+					if (tag !== undefined && wait) await this.#wait(wait, call);
+				});
 				const registered = await this.#seal(xid, issued, issued);
 				if (registered) step = 'commit';
 				await this.wire.query('COMMIT');
@@ -356,12 +366,12 @@ export class DirectSession {
 		if (!local.joined) await this.#join(xid, issued);
 		local.joined = true;
 		local.cursorLock = Math.max(local.cursorLock ?? Lock.NONE, text.cursorLock);
-		const { tag, wait } = await this.#send(
-			issued,
-			call,
-			text.fetches ? Math.max(text.lock, local.cursorLock) : text.lock,
-		);
-		if (tag !== undefined && wait) await this.#wait(wait, call);
+		const lock = text.fetches ? Math.max(text.lock, local.cursorLock) : text.lock;
+		const tag = await this.#withNowait(issued, async () => {
+			const { tag, wait } = await this.#send(issued, call, lock, true);
+			if (tag !== undefined && wait) await this.#wait(wait, call);
+			return tag;
+		});
 		if (tag === undefined || !(issued.writes || text.mayWrite)) return;
 		try {
 			await this.#noteWrite(local, issued, issued.writes && !/^(?:INSERT|UPDATE|DELETE|MERGE).* 0$/.test(tag));
@@ -375,11 +385,23 @@ export class DirectSession {
 		}
 	}
 
+	/** Tells capture of a statement's NOWAIT, which no plan shows. A failed transaction loses the setting by its rollback. */
+	async #withNowait<T>({ text }: Issued, steps: () => Promise<T>): Promise<T> {
+		if (!text.nowait || this.#hooked) return steps();
+		await this.wire.query('SET LOCAL treaty.nowait = on');
+		try {
+			return await steps();
+		} finally {
+			if (this.wire.status === 'open') await this.wire.query('SET LOCAL treaty.nowait = off');
+		}
+	}
+
 	/** Probes and sends a statement. `wait` must then succeed before the application gets any row. */
 	async #send(
-		{ sql = '' }: Issued,
+		{ sql = '', text }: Issued,
 		call: Call,
 		lock: number,
+		isExplicit = false,
 	): Promise<{ tag: string | undefined; wait?: Wait | undefined }> {
 		if (this.#hooked) {
 			const holds = lock !== Lock.NONE || undefined; // the server may wait for a locked row after it has sent it
@@ -401,6 +423,17 @@ export class DirectSession {
 			readWait = AFTER_READ;
 		}
 		if (scans !== 'none') readWait ??= await this.#probe(sql, scans, call);
+		const isPlain = isExplicit && readWait && scans === 'plan' && !lockWait && !text.writes && !CREATES.test(sql);
+		const rereads = isPlain && (this.target.captureVersion ?? 0) >= REREAD_VERSION && call.bound(sql)?.canDropRows;
+		for (let left = rereads ? REREADS_MAX : 0; left > 0 && readWait; left--) {
+			const tag = await call.send(`SELECT ${AFTER_READ}`); // holds the rows back
+			if (tag === undefined) return { tag };
+			if ((await this.wire.query('SELECT treaty_at.after_read_or_repeat()::text')) === 'false') {
+				await call.releaseRows?.();
+				return { tag };
+			}
+			readWait = await this.#probe(sql, 'plan', call);
+		}
 		const waits = [lockWait, readWait].filter(Boolean);
 		const wait = waits.length > 0 ? `SELECT ${waits.join(', ')}` : undefined;
 		return { tag: await call.send(wait), wait };
@@ -426,8 +459,8 @@ export class DirectSession {
 	}
 
 	/** Waits for the undecided changes that fit the statement, and returns the call that waits for later ones. */
-	async #probe(sql: string, scans: 'plan' | 'tables', call: Call): Promise<string | undefined> {
-		let plan: string | null = null;
+	async #probe(sql: string, scans: 'plan' | 'code' | 'tables', call: Call): Promise<string | undefined> {
+		let plan = scans === 'code' ? JSON.stringify([{ Call: sql }]) : null;
 		try {
 			if (scans === 'plan' && !call.leaksRows) plan = await call.explain(EXPLAIN, sql);
 		} catch (error) {

@@ -108,11 +108,22 @@ function causesOf(error: unknown): Record<string, unknown>[] {
 	return chain;
 }
 
-/** Tells whether the error or a cause of it is a lock conflict: a ConflictError, SQLSTATE 40001 or 40P01, MySQL's 1213 or 1205, or Prisma's P2034. */
+const NOWAIT_HINT = 'NOWAIT does not wait for the holder.';
+
+/** Tells whether the error or a cause of it is capture's 55P03 for NOWAIT. That of a `lock_timeout` is no conflict. */
+export function isNowaitError(error: unknown): boolean {
+	return causesOf(error).some((link) => link['hint'] === NOWAIT_HINT);
+}
+
+/**
+ * Tells whether the error or a cause of it is a lock conflict: a ConflictError, SQLSTATE 40001 or 40P01, the 55P03 of
+ * NOWAIT for an undecided row, MySQL's 1213 or 1205, or Prisma's P2034.
+ */
 export function isConflict(error: unknown): boolean {
 	return causesOf(error).some(
 		(link) =>
 			link instanceof ConflictError ||
+			link['hint'] === NOWAIT_HINT ||
 			// Prisma passes its adapter's error on after a COMMIT or a raw query.
 			['40001', '40P01', 'P2034'].includes((link['originalCode'] ?? link['code']) as string) ||
 			[1213, 1205].includes(link['errno'] as number),
@@ -153,10 +164,10 @@ export function rowToken(text: unknown): string | undefined {
 
 /** Returns the row that capture or the proxy names in the error or a cause of it. */
 export function conflictRow(error: unknown): string | undefined {
-	const named = ({ code, errno, message, constraint, constraint_name }: Record<string, unknown>) =>
+	const named = ({ code, errno, hint, message, constraint, constraint_name }: Record<string, unknown>) =>
 		errno === 1213 || errno === 1205
 			? / \[row (\S+)\]$/.exec(String(message))?.[1]
-			: code === '40001' && (constraint ?? constraint_name);
+			: (code === '40001' || hint === NOWAIT_HINT) && (constraint ?? constraint_name);
 	return causesOf(error).map(named).map(rowToken).find(Boolean);
 }
 

@@ -131,7 +131,7 @@ function hookClient(client: Client): void {
 					{ cause: error },
 				);
 			await wire.ready();
-			await requireCapture(wire, error as Error);
+			await requireCapture(wire, target, error as Error);
 			peer = 'capture';
 		}
 		peers.set(address, peer);

@@ -437,7 +437,7 @@ class Lease {
 			this.#peer = 'proxy';
 		} catch (error) {
 			if (this.#peer || !isRealServer(error)) throw error;
-			await requireCapture(wire, error as Error);
+			await requireCapture(wire, this.pool, error as Error);
 			this.#peer = 'capture';
 		}
 		return (this.pool.peer = this.#peer) === 'capture';

@@ -120,7 +120,7 @@ export class WorkTracker {
 			if (isDone) return;
 			isDone = true;
 			this.#claims.note(text, verb, claim, { error, inTransaction, changed, rolledBack });
-			noteError(caller, error);
+			noteError(caller, error, text);
 			noteResult?.(error);
 			const writer = claim ? caller : scope;
 			if (writer && inTransaction && changed && !error)

@@ -28,6 +28,8 @@ export interface Text {
 	lock: number;
 	/** The same for the cursors that it declares, which lock rows as they are read. */
 	cursorLock: number;
+	/** A locking clause has NOWAIT. */
+	nowait: boolean;
 	locksTable: boolean;
 	/** It has a FETCH or MOVE. */
 	fetches: boolean;
@@ -49,6 +51,7 @@ interface Statement {
 	/** It has a FROM, or calls a function that may read a table. */
 	hasSource: boolean;
 	lock: number;
+	nowait: boolean;
 }
 
 const HEAD_MAX = 40;
@@ -135,6 +138,7 @@ function split(sql: string, backslashEscapes: boolean): Statement[] {
 		selects: false,
 		hasSource: false,
 		lock: Lock.NONE,
+		nowait: false,
 	});
 	let last = empty();
 	const statements = [last];
@@ -146,6 +150,8 @@ function split(sql: string, backslashEscapes: boolean): Statement[] {
 			(previous === '(' || previous === ')') && /^(?:INSERT|UPDATE|DELETE|MERGE)$/i.test(token) && sql[next] !== '(';
 		last.hasSource ||=
 			token === '(' ? !TABLELESS_CALL.test(previous) : /^FROM$/i.test(previous) && !/^DUAL$/i.test(token);
+		// MariaDB has LOCK IN SHARE MODE.
+		last.nowait ||= /^NOWAIT$/i.test(token) && (last.lock !== Lock.NONE || /^MODE$/i.test(previous));
 		if (token !== '/*') previous = token;
 		if (token === ')' || token.startsWith('"')) continue;
 		if (token === ';') statements.push((last = empty()));
@@ -161,13 +167,17 @@ function split(sql: string, backslashEscapes: boolean): Statement[] {
 }
 
 /** Says how a session finds the rows that a text reads. */
-export function scansOf(sql: string): 'plan' | 'tables' | 'none' {
+export function scansOf(sql: string): 'plan' | 'code' | 'tables' | 'none' {
 	const hasPlan = ({ head, selects }: Statement) => SCANS.test(head) || (head.startsWith('INSERT ') && selects);
 	// Whether a backslash escapes depends on the session, and EXPLAIN would run a second statement.
 	const readings = [split(sql, false), ...(sql.includes('\\') ? [split(sql, true)] : [])];
-	if (readings.every(([first, ...rest]) => hasPlan(first!) && rest.every(({ head }) => head === ''))) return 'plan';
+	const isOnly = (fits: (one: Statement) => boolean) =>
+		readings.every(([first, ...rest]) => fits(first!) && rest.every(({ head }) => head === ''));
+	const runsCode = ({ head }: Statement) => /^(?:CALL|DO) /.test(head);
+	if (isOnly(hasPlan)) return 'plan';
+	if (isOnly(runsCode)) return 'code';
 	const copies = ({ head, hasTo }: Statement) => head.startsWith('CREATE ') || (head.startsWith('COPY ') && hasTo);
-	return readings.flat().some((one) => hasPlan(one) || copies(one)) ? 'tables' : 'none';
+	return readings.flat().some((one) => hasPlan(one) || runsCode(one) || copies(one)) ? 'tables' : 'none';
 }
 
 /** Tells whether a text names a table, or calls a function that may read one. */
@@ -207,6 +217,7 @@ export function classify(sql: string, backslashEscapes = false): Text {
 			(highest, { head, lock }) => (head.startsWith('DECLARE ') ? Math.max(highest, lock) : highest),
 			Lock.NONE,
 		),
+		nowait: statements.some(({ head, nowait }) => nowait && !head.startsWith('LOCK ')),
 		locksTable: statements.some(({ head }) => head.startsWith('LOCK ')),
 		fetches: statements.some(({ head }) => /^(?:FETCH|MOVE) /.test(head)),
 		statesWrite: statements.some(

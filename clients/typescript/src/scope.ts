@@ -2,7 +2,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { isConflict, RejectedError } from './errors.js';
 import { type AskedRequest, Execution } from './receipts/execution.js';
-import { NotedFailures, type ValuesOf } from './receipts/swallowed.js';
+import { isBusy, NotedFailures, type ValuesOf } from './receipts/swallowed.js';
 import { COMPAT_FOR_COPIES } from './settings.js';
 
 /** Ends a piece of work, with its error if it failed. Only the first call counts. */
@@ -28,6 +28,8 @@ export class Scope {
 	failed = false;
 	/** The request or a callee has met a lock conflict; see conflict.ts. */
 	conflicted = false;
+	/** A statement with NOWAIT has met one, which counts only if the request fails. */
+	wasBusy = false;
 	/** A callee has reported a conflict, which no later write overcomes. */
 	calleeConflicted = false;
 	/** The row of the last conflict that named one. */
@@ -125,6 +127,7 @@ export class Scope {
 				(each) => this.#unclaimed.delete(each) || this.#claimed.has(Object(each) as object),
 			);
 			for (const each of own) this.#claimed.add(Object(each) as object);
+			if (isBusy(sql, error)) return;
 			if (isConflict(error)) conflict.failed();
 			else if (own.length > 0) dropped.failed();
 		};

@@ -19,10 +19,18 @@ static bool has_plan(struct bytes text)
 		 glance_contains(text, "TABLE")));
 }
 
+bool probe_runs_code(struct bytes text)
+{
+	static const char *const verbs[] = { "CALL", "DO", NULL };
+
+	return glance_starts(glance_skip(DIALECT_POSTGRES, text), verbs);
+}
+
 bool probe_is_needed(struct bytes text)
 {
 	text = glance_skip(DIALECT_POSTGRES, text);
-	return has_plan(text) || bytes_starts_nocase(text, "CREATE") ||
+	return has_plan(text) || probe_runs_code(text) ||
+	       bytes_starts_nocase(text, "CREATE") ||
 	       (bytes_starts_nocase(text, "COPY") &&
 		glance_mentions(text, BYTES("TO")));
 }
@@ -59,10 +67,12 @@ static bool is_true(const struct db_result *r)
 int probe_before(struct treaty_at *at, struct at_run *run, struct bytes text,
 		 bool *due)
 {
-	struct value plan = { .type = VALUE_NULL };
+	const bool is_code = probe_runs_code(text);
+	struct value plan = is_code ? (struct value){ VALUE_TEXT, text }
+				    : (struct value){ .type = VALUE_NULL };
 	const struct db_stmt wait = {
-		.sql = BYTES(
-			"SELECT treaty_at.before_read($1)::pg_catalog.text"),
+		.sql = is_code ? BYTES("SELECT treaty_at.before_read(pg_catalog.json_build_array(pg_catalog.json_build_object('Call', $1::pg_catalog.text))::pg_catalog.text)::pg_catalog.text")
+			       : BYTES("SELECT treaty_at.before_read($1)::pg_catalog.text"),
 		.params = &plan,
 		.n_params = 1
 	};

@@ -11,6 +11,13 @@
 /* Follows a statement for which probe_before() has set *due. */
 #define PROBE_AFTER BYTES("SELECT treaty_at.after_read()::pg_catalog.text")
 
+/* In its place, for a statement that can run again. "true": drop its rows, and repeat the steps. */
+#define PROBE_AFTER_OR_REPEAT                                                  \
+	BYTES("SELECT treaty_at.after_read_or_repeat()::pg_catalog.text")
+
+/* Whether the statement is a CALL or a DO, in whose text capture finds the tables. */
+bool probe_runs_code(struct bytes text);
+
 /* Whether one statement may scan a table. It errs towards yes. */
 bool probe_is_needed(struct bytes text);
 

@@ -18,6 +18,10 @@
 
 #define BACK_OFF_MS_MAX 200
 
+/* The first version of capture's functions with after_read_or_repeat(). */
+#define REREAD_VERSION 6
+#define REREADS_MAX    10
+
 /* ---- the mode ---- */
 
 static bool only_controls(const struct sql_statement *st)
@@ -367,9 +371,17 @@ static bool keeps_locks_of(struct treaty_at *at, struct bytes text)
 	return locks_of(at, text) != ROW_LOCKS_NONE;
 }
 
-/* Where reads may wait, the join in `a` goes first, because its result tells whether they do. */
+/* No plan shows a NOWAIT, so only the extension's hook knows of it by itself. */
+static bool must_say_nowait(struct treaty_at *at, struct bytes text)
+{
+	return !at->local.capture.hooked && keeps_locks_of(at, text) &&
+	       glance_has_nowait(SQL_POSTGRES, &at->scripts.options, text);
+}
+
+/* Where reads may wait, the join in `a` goes first, because its result tells whether they do.
+ * If the statement needs `after`, that follows it directly. */
 static int add_probes(struct treaty_at *at, struct at_run *run,
-		      struct bytes text, struct at_ahead *a)
+		      struct bytes text, struct bytes after, struct at_ahead *a)
 {
 	const bool keeps = keeps_locks_of(at, text);
 	bool due = false;
@@ -378,12 +390,17 @@ static int add_probes(struct treaty_at *at, struct at_run *run,
 	if (rc != OK || at->local.capture.hooked ||
 	    !(at->local.capture.probes || keeps) || !probe_is_needed(text))
 		return rc;
-	rc = probe_before(at, run, text, &due);
+	if (must_say_nowait(at, text))
+		rc = at_db_code(
+			at, db_command(at->db, "SET LOCAL treaty.nowait = on"),
+			"announcing NOWAIT");
+	if (rc == OK)
+		rc = probe_before(at, run, text, &due);
 	if (rc != OK)
 		read_holder(at, at->error.holder);
 	if (due)
 		a->stmts[a->n + 1 + a->n_behind++] =
-			(struct db_stmt){ .sql = PROBE_AFTER };
+			(struct db_stmt){ .sql = after };
 	return rc;
 }
 
@@ -454,9 +471,21 @@ static int name_locker(struct treaty_at *at, struct treaty_tx *tx)
 	return rc == OK ? OK : at_fail_db(at, rc, "announcing LOCK TABLE");
 }
 
-static int run_in_transaction(struct treaty_at *at, struct at_run *run,
+/* A plan does not show the table of a SELECT INTO, nor a cursor. */
+static bool can_reread(struct treaty_at *at, const struct sql_script *script)
+{
+	const struct bytes text = whole_text(script);
+
+	return script->statements->kind == SQL_READ &&
+	       !keeps_locks_of(at, text) && !begins_with(text, "DECLARE") &&
+	       !glance_mentions(text, BYTES("INTO")) &&
+	       capture_state_of(at->resource, false).version >= REREAD_VERSION;
+}
+
+/* *rereads says whether the caller can repeat the statement, and then whether it must. */
+static int try_in_transaction(struct treaty_at *at, struct at_run *run,
 			      const struct sql_script *script,
-			      struct treaty_tx *tx)
+			      struct treaty_tx *tx, bool *rereads)
 {
 	const struct sql_statement *st = script->statements;
 	const struct bytes text = sql_text(script, st->span);
@@ -464,9 +493,13 @@ static int run_in_transaction(struct treaty_at *at, struct at_run *run,
 	const enum row_locks locks = locks_of(at, text);
 	struct capture_local *c = &at->local.capture;
 	const bool asks_if_written = tx && !c->wrote && !copies;
+	const struct bytes after =
+		*rereads ? PROBE_AFTER_OR_REPEAT : PROBE_AFTER;
+	bool asks_to_reread = *rereads;
 	struct at_ahead a = { .n = 0 };
 	int rc = tx ? enter(at, tx) : OK;
 
+	*rereads = false;
 	if (rc == OK && tx && st->kind == SQL_LOCK_TABLES && !c->has_joined &&
 	    !at->link.seata) {
 		rc = name_locker(at, tx);
@@ -478,9 +511,10 @@ static int run_in_transaction(struct treaty_at *at, struct at_run *run,
 			    : add_join(at, tx, at_lock_wait_ms(at), a.stmts,
 				       &a.n);
 	if (rc == OK && tx && !copies)
-		rc = add_probes(at, run, whole_text(script), &a);
+		rc = add_probes(at, run, whole_text(script), after, &a);
 	if (rc != OK)
 		return rc;
+	asks_to_reread &= a.n_behind > 0;
 	if (begins_with(text, "DECLARE"))
 		c->cursors = both_locks(c->cursors, locks);
 	else if (tx && !copies)
@@ -493,12 +527,45 @@ static int run_in_transaction(struct treaty_at *at, struct at_run *run,
 	if (!tx && st->kind != SQL_READ && st->kind != SQL_SELECT_LOCK)
 		local_note_write(at);
 	rc = run_among(at, run, st, &a);
-	if (rc != OK || !asks_if_written ||
+	*rereads = rc == OK && asks_to_reread &&
+		   !bytes_equal(db_value(&a.results[a.n + 1], 0, 0).data,
+				BYTES("false"));
+	if (rc != OK || *rereads || !asks_if_written ||
 	    db_value(&a.results[a.n + a.n_behind], 0, 0).data.len == 0)
 		return rc;
 	rc = announce(at, tx);
 	if (rc != OK)
 		run->drop(run);
+	return rc;
+}
+
+static int run_in_transaction(struct treaty_at *at, struct at_run *run,
+			      const struct sql_script *script,
+			      struct treaty_tx *tx)
+{
+	unsigned left = tx && can_reread(at, script) ? REREADS_MAX : 0;
+	int rc;
+
+	for (;; left--) {
+		bool rereads = left > 0;
+
+		rc = try_in_transaction(at, run, script, tx, &rereads);
+		if (!rereads)
+			break;
+		run->drop(run);
+		run->result.native = false;
+	}
+	/* A failed transaction loses the setting by its rollback. */
+	if (tx && db_state(at->db) == DB_IN_TX &&
+	    must_say_nowait(at, whole_text(script))) {
+		const int off =
+			db_command(at->db, "SET LOCAL treaty.nowait = off");
+
+		if (rc == OK && off != OK) {
+			run->drop(run);
+			rc = at_fail_db(at, off, "ending NOWAIT");
+		}
+	}
 	return rc;
 }
 
@@ -518,7 +585,7 @@ static int try_alone(struct treaty_at *at, struct at_run *run,
 	if (rc == OK)
 		rc = add_join(at, tx, wait_ms, a.stmts, &a.n);
 	if (rc == OK)
-		rc = add_probes(at, run, whole_text(script), &a);
+		rc = add_probes(at, run, whole_text(script), PROBE_AFTER, &a);
 	if (rc == OK) {
 		add_wait(at, locks_of(at, run->sql), &a.stmts[a.n + 1],
 			 &a.n_behind);
@@ -635,18 +702,23 @@ static bool looks_like_a_read(const struct sql_statement *st)
 	return st->kind == SQL_READ;
 }
 
-static bool scans_tables(const struct sql_script *script)
+/* A CALL or DO counts only `with_code`. */
+static bool scans_tables(const struct sql_script *script, bool with_code)
 {
-	for (size_t i = 0; i < script->n_statements; i++)
-		if (probe_is_needed(
-			    sql_text(script, script->statements[i].span)))
+	for (size_t i = 0; i < script->n_statements; i++) {
+		const struct bytes text =
+			sql_text(script, script->statements[i].span);
+
+		if (probe_is_needed(text) &&
+		    (with_code || !probe_runs_code(text)))
 			return true;
+	}
 	return false;
 }
 
 bool capture_may_probe(struct treaty_at *at, const struct sql_script *script)
 {
-	return scans_tables(script) && may_probe(at);
+	return scans_tables(script, true) && may_probe(at);
 }
 
 /* Until the first write is announced, the engine asks after each likely one. It also holds
@@ -677,7 +749,7 @@ bool capture_may_pass(struct treaty_at *at, const struct sql_script *script,
 	if (passes && tx &&
 	    (is_joined(at, tx) ? sends_probes(&l->capture)
 			       : !at_once && may_probe(at)))
-		passes = !scans_tables(script);
+		passes = !scans_tables(script, true);
 	return at_once ? passes && is_joined(at, tx)
 		       : copies || (passes && local_is_open(at));
 }
@@ -700,7 +772,8 @@ int capture_admit(struct treaty_at *at, const struct sql_script *script)
 		rc = enter(at, tx);
 	if (rc == OK)
 		rc = join_now(at, tx);
-	if (rc == OK && tx && sends_probes(&l->capture) && scans_tables(script))
+	if (rc == OK && tx && sends_probes(&l->capture) &&
+	    scans_tables(script, false))
 		rc = probe_refuse_stream(at);
 	if (rc == OK && tx && !l->capture.hooked &&
 	    keeps_locks_of(at, script->text))

@@ -42,11 +42,15 @@ static void note_failure(struct treaty_at *at, struct treaty_tx *tx,
 		(run && run->result.native) || at->error.class != DB_NONE;
 	const struct db_error *e = db_error(at->db);
 	const uint64_t hash = is_commit ? 0 : statement_hash(run);
+	const bool is_locked =
+		at->error.holder[0] || (by_database && db_error_is_conflict(e));
 
-	if (at->error.is_nowait)
-		return;
 	if (rc == E_UNKNOWN)
 		scope_note_loss(tx, treaty_last_error());
+	else if (is_locked && !is_commit &&
+		 glance_has_nowait(at->scripts.dialect, &at->scripts.options,
+				   run->sql))
+		scope_note_busy(tx);
 	else if (by_database && db_error_is_conflict(e))
 		scope_note_conflict(tx, hash, e->message);
 	else if (at->error.holder[0] || rc == E_CONFLICT || rc == E_DEADLOCK)

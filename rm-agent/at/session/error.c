@@ -15,7 +15,7 @@ void at_error_clear(struct treaty_at *at)
 	e->sqlstate[0] = '\0';
 	e->holder[0] = '\0';
 	e->class = DB_NONE;
-	e->statement_only = e->is_nowait = false;
+	e->statement_only = false;
 	e->shown = (struct treaty_at_error){ .message = "",
 					     .sqlstate = e->sqlstate,
 					     .holder = e->holder };
@@ -272,8 +272,7 @@ int at_fail_nowait(struct treaty_at *at, int code,
 		e->shown.native = db_is_mariadb(at->db) ? 1205 : 3572;
 	e->statement_only = true;
 	/* MariaDB's error is that of any lock timeout, so every package takes it for a conflict. */
-	e->is_nowait = !db_is_mariadb(at->db);
-	if (e->is_nowait)
+	if (!db_is_mariadb(at->db))
 		buf_clear(&e->row);
 	return rc;
 }

@@ -21,7 +21,6 @@ struct at_error {
 	char holder[XID_LEN_MAX + 1];
 	enum db_class class; /* of the database's error, if it was one */
 	bool statement_only; /* a conflict that left the transaction open */
-	bool is_nowait; /* … and is an answer, so it fails no attempt of a block */
 };
 
 int at_fail(struct treaty_at *at, int code, const char *fmt, ...)

@@ -1,7 +1,7 @@
 #include "rm-agent/at/text/glance.h"
 
 #include "base/bytes.h"
-#include "sqlparse/sql.h"
+#include "sqlparse/token.h"
 
 bool glance_starts(struct bytes sql, const char *const *words)
 {
@@ -221,6 +221,31 @@ enum row_locks glance_row_locks(struct bytes sql)
 		if (found == ROW_LOCKS_KEY_SHARE)
 			break;
 	}
+	return found;
+}
+
+bool glance_has_nowait(enum sql_dialect dialect,
+		       const struct sql_options *options, struct bytes sql)
+{
+	struct sql_options limited = *options;
+	struct tokens cut;
+	bool locks = false, found = false;
+	int rc;
+
+	if (!glance_contains(sql, "NOWAIT") ||
+	    bytes_starts_nocase(glance_skip(DIALECT_POSTGRES, sql), "LOCK"))
+		return false;
+	limited.tokens_max = 1000000; /* as for the parser */
+	rc = tokens_cut(&cut, &mem_heap, dialect, &limited, sql);
+	for (size_t i = 1; rc == OK && !found && i < cut.n; i++) {
+		const enum word word = cut.items[i].word;
+		const enum word before = cut.items[i - 1].word;
+
+		found = locks && word == W_NOWAIT;
+		locks |= (word == W_UPDATE || word == W_SHARE) &&
+			 (before == W_FOR || before == W_KEY || before == W_IN);
+	}
+	tokens_fini(&cut);
 	return found;
 }
 

@@ -10,6 +10,7 @@
 
 #include "base/buf.h"
 #include "base/dialect.h"
+#include "sqlparse/sql.h"
 
 /* The text from its first word on, behind blanks, comments, "(" and ";". An
  * executable comment of MySQL is not skipped. */
@@ -33,6 +34,10 @@ enum row_locks {
 	ROW_LOCKS_KEY_SHARE, /* FOR KEY SHARE, and maybe the others */
 };
 enum row_locks glance_row_locks(struct bytes sql);
+
+/* Whether a locking clause has NOWAIT. This one ignores strings and comments. */
+bool glance_has_nowait(enum sql_dialect dialect,
+		       const struct sql_options *options, struct bytes sql);
 
 /* False if the text is certain to leave alone what names mean, how SQL is
  * parsed and which constraints and triggers apply. */

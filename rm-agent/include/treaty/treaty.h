@@ -353,6 +353,8 @@ TREATY_API int treaty_begin_with(struct treaty *t,
  * TREATY_E_DEADLOCK from `work`. Calls that a rollback would not take back, such as
  * treaty_msg_publish() and treaty_saga_start(), need treaty_outside() in `work`.
  *
+ * The conflict of a statement with NOWAIT counts only if `work` returns a negative code.
+ *
  * It rolls back if `work` passes over a refused statement or a failed registration,
  * unless the same one succeeds later.
  *

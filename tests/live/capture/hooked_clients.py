@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Where the extension's hook is active, libtreaty and the proxy send no probe.
+"""Where the extension's hook is active, libtreaty and the proxy send no probe. Without it, they say what no plan shows.
 
 usage: hooked_clients.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 
@@ -8,6 +8,7 @@ The oracle is the server's statement log. tests/clients/native_cases.py has the 
 
 import re
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from functools import cache
@@ -121,6 +122,89 @@ def test_a_copy_through_the_proxy_needs_no_refusal(w: Any) -> None:
         run(session, "ROLLBACK")
     w.finish(xid, "rollback")
     w.finish(holder, "rollback")
+
+
+@contextmanager
+def probing(s: Setup) -> Iterator[None]:
+    s.db.root.sql("SELECT treaty_at.set_native(NULL)")
+    try:
+        yield
+    finally:
+        s.db.root.sql(f"SELECT treaty_at.set_native('{s.library}')")
+
+
+def check_nowait(s: Setup) -> None:
+    holder, busy = s.hold(), LOCK.format(1) + " NOWAIT"
+    for client in s.clients():
+        xid, began = s.begin(client), time.monotonic()
+        check_equal("in autocommit", client.attempt(busy).state, "55P03")
+        run(client, "BEGIN", "SAVEPOINT a")
+        check_equal("in a local transaction", client.attempt(busy).state, "55P03")
+        check("neither has waited", time.monotonic() - began < 8)
+        run(client, "ROLLBACK TO a", LOCK.format(2) + " NOWAIT", "SET LOCAL treaty.lock_wait = 0")
+        check_equal("a later statement", client.attempt(LOCK.format(1)).state, "40001")
+        run(client, "ROLLBACK")
+        s.w.finish(xid, "rollback")
+    with closing(Library(s.db)) as library:
+        library.join("none")
+        for code, expected in (0, "its code|1"), (1, "its code|1"), (-1, "conflict|2"):
+            check_equal(f"treaty_retry() after {code}", library.attempt(f"RETRY {code} {busy}").rows, expected)
+    s.w.finish(holder, "rollback")
+
+
+def test_nowait_fails_at_once(w: Any) -> None:
+    check_nowait(s := setup_of(w))
+    with probing(s):
+        check_nowait(s)
+
+
+def await_session(s: Setup, running: Any, condition: str) -> None:
+    waiter = f"SELECT 1 FROM pg_stat_activity WHERE datname = '{s.db.name}' AND {condition}"
+    until(condition, lambda: running.done() or s.db.root.sql(waiter))
+    check(condition, not running.done(), running.done() and vars(running.result()))
+
+
+def test_code_waits_without_the_hook(w: Any) -> None:
+    s = setup_of(w)
+    test = "BEGIN IF (SELECT n FROM item WHERE id = 1) = 0 THEN RAISE 'undecided'; END IF; END"
+    s.db.root.sql(f"UPDATE item SET n = 1 WHERE id = 1; CREATE PROCEDURE test() LANGUAGE plpgsql AS $${test}$$")
+    with probing(s):
+        for client in s.clients():
+            # After a write, the proxy passes most statements straight through.
+            for before, text in (
+                ((), f"DO $${test}$$"),
+                (("BEGIN", "UPDATE item SET n = 5 WHERE id = 3"), "CALL test()"),
+            ):
+                xid = s.begin(client)
+                run(client, *before)
+                holder = s.hold()
+                running = threads.submit(client.attempt, text)
+                await_session(s, running, "wait_event = 'PgSleep'")
+                w.finish(holder, "rollback")
+                check(text, running.result().state in (None, *["40001"] * bool(before)), running.result().error)
+                run(client, *["ROLLBACK"] * bool(before))
+                w.finish(xid, "rollback")
+
+
+def test_a_plain_read_is_repeated_without_the_hook(w: Any) -> None:
+    """The second holder begins while the first probe waits, and rolls back."""
+    s = setup_of(w)
+    with probing(s):
+        for client in s.clients():
+            for into, expected in ("", (None, "2")), ("INTO TEMP copy", ("40001", "")):
+                s.db.root.sql("UPDATE item SET n = id")
+                first, xid = s.hold(), s.begin(client)
+                run(client, "BEGIN")
+                running = threads.submit(client.attempt, f"SELECT sum(n) {into} FROM item WHERE id < 3")
+                await_session(s, running, "wait_event = 'PgSleep' AND query ~ 'before_read'")
+                with closing(s.db.joined(second := w.begin())) as holder:
+                    holder.sql("UPDATE item SET n = 7 WHERE id = 2")
+                w.finish(first, "commit")
+                await_session(s, running, "wait_event = 'PgSleep' AND query ~ 'after_read'")
+                w.finish(second, "rollback")
+                check_equal(f"the read {into}", (running.result().state, running.result().rows), expected)
+                run(client, "ROLLBACK")
+                w.finish(xid, "rollback")
 
 
 if __name__ == "__main__":

@@ -7,6 +7,8 @@
  * "outside" in treaty_outside(), and "exec" there by treaty_at_exec(). "barrier" calls a barrier
  * for the branch whose number follows. "XID XA SQL" runs the text as an XA branch,
  * and "XID OUTSIDE SQL" in a treaty_outside() within that transaction.
+ * "none RETRY CODE SQL" runs the text in a treaty_retry() of two attempts, whose function returns
+ * CODE after an error. Its row has the result and the number of attempts.
  *
  * Each line of the output is the SQLSTATE, or 00000, then a
  * tab and the command tag or the message, then a tab before each row, whose values "|" separates.
@@ -87,6 +89,42 @@ static int run_outside(struct treaty *t, struct treaty_at *at, PGconn *conn,
 	return treaty_release(mark);
 }
 
+struct attempts {
+	PGconn *conn;
+	const char *sql;
+	int code, n;
+};
+
+static int attempt(struct treaty_tx *tx, void *ctx)
+{
+	struct attempts *a = ctx;
+	PGresult *r = treaty_PQexec(a->conn, a->sql);
+	const bool failed = PQresultStatus(r) == PGRES_FATAL_ERROR;
+
+	(void)tx;
+	PQclear(r);
+	a->n++;
+	return failed ? a->code : TREATY_OK;
+}
+
+static void run_retry(struct treaty *t, PGconn *conn, const char *text)
+{
+	const struct treaty_begin_options options = { .size = sizeof options,
+						      .name = "retry" };
+	char *sql;
+	struct attempts a = { conn, NULL, (int)strtol(text, &sql, 10), 0 };
+	int rc;
+
+	a.sql = sql;
+	rc = treaty_retry(t, &options, 2, attempt, &a);
+	printf("00000\t\t%s|%d\n",
+	       rc == TREATY_E_CONFLICT ? "conflict"
+	       : rc == a.code          ? "its code"
+				       : "other",
+	       a.n);
+	(void)fflush(stdout);
+}
+
 static int run_lines(struct treaty *t, const char *dsn, struct treaty_at *at,
 		     PGconn *conn)
 {
@@ -115,6 +153,9 @@ static int run_lines(struct treaty *t, const char *dsn, struct treaty_at *at,
 		else if (rc == TREATY_OK &&
 			 strncmp(line + xid_len + 1, "OUTSIDE ", 8) == 0)
 			rc = run_outside(t, at, conn, line + xid_len + 9);
+		else if (rc == TREATY_OK &&
+			 strncmp(line + xid_len + 1, "RETRY ", 6) == 0)
+			run_retry(t, conn, line + xid_len + 7);
 		else if (rc == TREATY_OK)
 			run_line(at, conn, line, line + xid_len + 1);
 	}

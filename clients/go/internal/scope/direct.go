@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"reflect"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -107,7 +108,8 @@ type Counter interface {
 
 // Target is what the connections of one pool know about their server.
 type Target struct {
-	direct   atomic.Bool // it has capture, of captureVersionMin or later
+	direct   atomic.Bool  // it has capture, of captureVersionMin or later
+	version  atomic.Int64 // of capture's functions, when a connection last asked
 	compiled probeCache
 }
 
@@ -173,17 +175,19 @@ func (d *Direct) Detect(ctx context.Context, conn Conn, err error) error {
 	state, failure := conn.Query(ctx, "SELECT CASE WHEN pg_catalog.to_regprocedure('treaty_at.seal(text)') IS NULL THEN 'absent'"+
 		" WHEN pg_catalog.to_regprocedure('treaty_at.version()') IS NULL THEN 'old' ELSE 'versioned' END")
 	if state == "versioned" {
-		state, failure = conn.Query(ctx, fmt.Sprintf("SELECT CASE WHEN treaty_at.version() >= %d THEN 'usable' ELSE 'old' END", captureVersionMin))
+		state, failure = conn.Query(ctx, "SELECT treaty_at.version()::text")
 	}
+	version, _ := strconv.ParseInt(state, 10, 64)
 	if failure != nil {
 		return fmt.Errorf("treaty: looking for capture: %w", failure)
 	} else if state == "absent" {
 		return fmt.Errorf(noCapture, errors.Unwrap(err))
-	} else if state == "old" {
+	} else if version < captureVersionMin {
 		err = errors.New(oldCapture)
 		Of(ctx).drop(err)
 		return err
 	}
+	d.target.version.Store(version)
 	d.target.direct.Store(true)
 	return nil
 }
@@ -212,6 +216,8 @@ type Statement struct {
 	compiled        *boundProbe
 	probesAgain     bool // Finish calls after_read()
 	awaitsLocks     bool // Finish calls wait_for_locked_rows()
+	saysNoWait      bool // Finish turns treaty.nowait off
+	rereads         int
 	inFlight        *Work
 	mayBeFirstWrite bool // in the application's own local transaction
 	askedForVerdict bool
@@ -240,6 +246,7 @@ func (d *Direct) Start(ctx context.Context, conn Conn, queries ...string) (*Stat
 		d.setStatus(status)
 	}
 	if err := d.start(conn, st, queries); err != nil {
+		err = st.endNoWait(conn, err)
 		st.ExplainCancel(err)
 		if st.Wrapped || st.Kind == TextCommit {
 			conn.Rollback()
@@ -391,6 +398,8 @@ func (st *Statement) waitForHolders(conn Conn, repeatable bool) (again bool, err
 	}
 	if err == nil && st.compiled != nil && st.compiled.follows {
 		again, err = st.checkPlainRead(conn, repeatable)
+	} else if err == nil && st.probesAgain && repeatable && st.canReread() {
+		again, err = st.checkOrReread(conn)
 	} else if err == nil && st.probesAgain {
 		err = conn.Exec(st.ctx, "SELECT treaty_at.after_read()")
 	}
@@ -606,6 +615,7 @@ func (st *Statement) Finish(conn Conn, changed, repeatable bool, err error) (aga
 			return true, nil
 		}
 	}
+	err = st.endNoWait(conn, err)
 	st.ExplainCancel(err)
 	if st.scope.XID == "" && d.strict == "off" && SQLState(err) == "0A000" {
 		d.strict = "" // the role may have become strict

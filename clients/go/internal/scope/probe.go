@@ -2,8 +2,10 @@ package scope
 
 import (
 	"context"
+	"encoding/json"
 	"io"
 	"reflect"
+	"regexp"
 	"strings"
 )
 
@@ -13,7 +15,13 @@ import (
 const (
 	explainPrefix = "EXPLAIN (VERBOSE, FORMAT JSON) "
 	explainedMax  = 100 // statements of a batch
+
+	rereadVersion = 6 // the first with after_read_or_repeat()
+	rereadsMax    = 10
 )
+
+// creates matches the effects that a plan does not show.
+var creates = regexp.MustCompile(`(?i)\b(?:DECLARE|INTO)\b`)
 
 // Explainer is a Conn that has the parameters of the application's call.
 type Explainer interface {
@@ -68,6 +76,11 @@ func (st *Statement) probe(conn Conn) (err error) {
 		return nil
 	}
 	st.Probes = true
+	if st.saysNoWait = st.NoWait; st.saysNoWait { // no plan shows it
+		if err := conn.Exec(st.ctx, "SET LOCAL treaty.nowait = on"); err != nil {
+			return err
+		}
+	}
 	explainer, ok := conn.(Explainer)
 	if !ok {
 		return st.probePlans(conn)
@@ -88,9 +101,39 @@ func (st *Statement) probe(conn Conn) (err error) {
 	return nil
 }
 
+// endNoWait takes the statement's result, and returns it. A failed transaction loses the setting by its rollback.
+func (st *Statement) endNoWait(conn Conn, err error) error {
+	isOn := st.saysNoWait && SQLState(err) == ""
+	if st.saysNoWait = false; isOn {
+		if failure := conn.Exec(st.ctx, "SET LOCAL treaty.nowait = off"); err == nil {
+			return failure
+		}
+	}
+	return err
+}
+
+// canReread reports whether the call is a single plain read in an explicit local transaction.
+func (st *Statement) canReread() bool {
+	return !st.Wrapped && !st.Writes && st.Lock == NoLock && st.Scans == ScansPlan && len(st.queries) == 1 &&
+		st.rereads < rereadsMax && st.direct.target.version.Load() >= rereadVersion && !creates.MatchString(st.queries[0])
+}
+
+// checkOrReread is after_read(). In place of a conflict, it may probe anew, and the hook must then drop the rows and read again.
+func (st *Statement) checkOrReread(conn Conn) (again bool, _ error) {
+	if repeats, err := conn.Query(st.ctx, "SELECT treaty_at.after_read_or_repeat()::text"); err != nil || repeats == "false" {
+		return false, err
+	}
+	st.rereads++
+	err := st.probePlans(conn)
+	return err == nil, err
+}
+
 // probePlans shows the statement's plans to capture, which waits for the present holders.
 func (st *Statement) probePlans(conn Conn) error {
-	if explainer, ok := conn.(Explainer); ok {
+	if st.Scans == ScansCode {
+		call, _ := json.Marshal([]map[string]string{{"Call": strings.Join(st.queries, "\n")}})
+		st.plans = []any{string(call)}
+	} else if explainer, ok := conn.(Explainer); ok {
 		if err := st.explain(explainer); err != nil {
 			return err
 		}

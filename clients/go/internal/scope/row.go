@@ -26,9 +26,9 @@ func (s *Scope) NoteRow(row string) {
 
 // rowOf returns the text in which capture or the proxy names the row of a conflict.
 func rowOf(err error) string {
-	if SQLState(err) == "40001" {
+	if state := SQLState(err); state == "40001" || state != "" && isNoWaitError(err) {
 		return pgField(err, "ConstraintName") + pgField(err, "Constraint") // pgx and lib/pq
-	} else if protocolField(err, 'C') == "40001" {
+	} else if protocolField(err, 'C') == "40001" || isNoWaitError(err) {
 		return protocolField(err, 'n')
 	} else if number := MySQLNumber(err); number == 1213 || number == 1205 {
 		if match := mysqlRow.FindStringSubmatch(err.Error()); match != nil {

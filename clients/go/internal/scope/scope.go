@@ -80,6 +80,8 @@ type Scope struct {
 	Undone atomic.Bool
 	// Conflicted records that the request or a callee has met a lock conflict.
 	Conflicted atomic.Bool
+	// WasBusy records that a statement with NOWAIT has met one, which counts only if the request fails.
+	WasBusy atomic.Bool
 	// Queues records that Retry will queue for a held row, so a statement waits only briefly.
 	Queues atomic.Bool
 
@@ -278,6 +280,9 @@ func (w *Work) Finish(err error) {
 // A block notes only the row: Retry sees its error. It accepts a nil receiver.
 func (s *Scope) NoteError(err error) {
 	if err == nil || s == nil || !IsConflict(err) && !isRefusal(err) {
+		return
+	} else if isNoWaitError(err) {
+		s.noteBusy(err)
 		return
 	}
 	if s.drop(err); !IsConflict(err) {

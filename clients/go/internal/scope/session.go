@@ -57,8 +57,9 @@ func VerbOf(query string) Verb {
 // calls Before for each statement and, unless that fails, After or Abandon. It may
 // repeat Before if the driver wants the statement prepared first.
 type Session struct {
-	scope     *Scope // of the current local transaction
-	set       string // the last SET
+	queries   []string // of the statement in flight
+	scope     *Scope   // of the current local transaction
+	set       string   // the last SET
 	verb      Verb
 	statement *Work // the write in flight
 	open      *Work // the local transaction, once it has written
@@ -103,7 +104,7 @@ func (c *Session) Before(ctx context.Context, verb Verb, inTransaction bool, que
 		c.set = set
 	}
 	c.statement.Finish(nil)
-	c.scope, c.verb, c.statement = s, verb, statement
+	c.scope, c.verb, c.statement, c.queries = s, verb, statement, queries
 	return nil
 }
 
@@ -123,14 +124,18 @@ func (s *Scope) continuedBy(next *Scope) *Scope {
 // After records a statement's result. changed is false if it certainly changed no row.
 func (c *Session) After(changed, inTransaction bool, err error) {
 	c.effects.after(changed, inTransaction, err)
+	c.aborted = c.aborted || c.open != nil && MySQLNumber(err) == 1213
+	if isBusy(err, c.queries) {
+		c.scope.noteBusy(err)
+		err = errBusy
+	}
 	c.scope.NoteError(err)
 	if c.statement != nil && c.open == nil && inTransaction && changed && err == nil {
 		// Start fails only if the block has rolled back meanwhile.
 		c.open, _ = c.scope.Start(stillOpen)
 	}
 	c.statement.Finish(err)
-	c.statement = nil
-	c.aborted = c.aborted || c.open != nil && MySQLNumber(err) == 1213
+	c.statement, c.queries = nil, nil
 	if !inTransaction || c.verb == Commit || c.verb == Rollback {
 		c.End(c.verb, err)
 	}
@@ -176,7 +181,7 @@ func IsConflict(err error) bool {
 	if state == "" {
 		state = protocolField(err, 'C')
 	}
-	if errors.Is(err, ErrConflict) || state == "40001" || state == "40P01" {
+	if errors.Is(err, ErrConflict) || state == "40001" || state == "40P01" || isNoWaitError(err) {
 		return true
 	}
 	number := MySQLNumber(err)

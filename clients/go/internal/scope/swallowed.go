@@ -2,6 +2,7 @@ package scope
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io"
 	"reflect"
@@ -17,6 +18,28 @@ const valueDepthMax = 16
 
 // ErrSwallowedConflict is the result of Settle while a statement's conflict is noted.
 var ErrSwallowedConflict = fmt.Errorf("a statement has met a %w", ErrConflict)
+
+// errBusy stands for a conflict of NOWAIT wherever an error would fail the scope.
+var errBusy = errors.New("a statement with NOWAIT has met a locked row")
+
+// isNoWaitError reports whether err is capture's 55P03 for NOWAIT. That of a lock_timeout is no conflict.
+func isNoWaitError(err error) bool {
+	const hint = "NOWAIT does not wait for the holder."
+	return pgField(err, "Hint") == hint || protocolField(err, 'H') == hint
+}
+
+// isBusy reports whether err is the conflict that a call has asked for with NOWAIT. Its code may handle that.
+func isBusy(err error, queries []string) bool {
+	return err != nil && (isNoWaitError(err) || IsConflict(err) && Describe(false, queries...).NoWait)
+}
+
+// noteBusy records such a conflict. It accepts a nil receiver.
+func (s *Scope) noteBusy(err error) {
+	if s != nil && s.XID != "" {
+		s.NoteRow(rowOf(err))
+		s.WasBusy.Store(true)
+	}
+}
 
 // failureClock counts the conflicts and refusals of the process, because a hook learns a statement's scope only after its start.
 var failureClock atomic.Uint64
@@ -70,6 +93,9 @@ func (s *Scope) HasNotedConflict() bool {
 // NoteResult takes the result that the application gets for a call. It accepts a nil receiver.
 func (s *Scope) NoteResult(call Issued, err error) {
 	if !s.NotesConflicts() {
+		return
+	} else if isBusy(err, call.queries) {
+		s.noteBusy(err)
 		return
 	}
 	s.NoteError(err)

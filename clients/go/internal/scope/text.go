@@ -43,6 +43,7 @@ const (
 	NoScan      Scan = iota
 	ScansPlan        // EXPLAIN accepts the text
 	ScansTables      // it does not, or would run a second statement
+	ScansCode        // capture finds the tables in the text of a CALL or DO
 )
 
 const gap = `(?:\s|--.*|/\*(?s:.*?)\*/)+`
@@ -66,6 +67,7 @@ type Text struct {
 	CursorLock Lock // of the cursors that it declares, which lock rows as they are read
 	Fetches    bool // one is FETCH or MOVE
 	LocksTable bool // one is LOCK
+	NoWait     bool // a locking clause has NOWAIT
 }
 
 // Describe classifies the SQL of a call or a batch. backslashes is true if standard_conforming_strings is off.
@@ -138,6 +140,9 @@ func (t *Text) add(l *lexer) bool {
 		stdin = stdin || oneOf(token, "STDIN") && oneOf(previous, "FROM")
 		selects = selects || oneOf(token, "SELECT", "TABLE")
 		to = to || oneOf(token, "TO")
+		if oneOf(token, "NOWAIT") && (lock != NoLock || oneOf(previous, "MODE")) { // MariaDB has LOCK IN SHARE MODE
+			t.NoWait = t.NoWait || !oneOf(head[0], "LOCK")
+		}
 		if words < len(head) {
 			head[words] = token
 		}
@@ -161,6 +166,8 @@ func (t *Text) add(l *lexer) bool {
 	}
 	if oneOf(head[0], "CREATE") || oneOf(head[0], "COPY") && to {
 		t.Scans = ScansTables
+	} else if oneOf(head[0], "CALL", "DO") {
+		t.Scans = ScansCode
 	} else if oneOf(head[0], "SELECT", "WITH", "VALUES", "TABLE", "UPDATE", "DELETE", "MERGE", "DECLARE", "EXECUTE") || oneOf(head[0], "INSERT") && selects {
 		t.Scans = ScansPlan
 	}

@@ -13,7 +13,7 @@ func wordsOf(text Text, backslashes bool) string {
 		TextSavepoint: "savepoint", TextRelease: "release", TextRollbackTo: "rollback_to", TextEscape: "escape"}[text.Kind]}
 	for word, holds := range map[string]bool{
 		"writes": text.Writes, "may_write": text.MayWrite, "changes_rows": text.ChangesRows,
-		"states_write": text.StatesWrite, "fetches": text.Fetches, "chains": text.Chains, "locks_table": text.LocksTable,
+		"states_write": text.StatesWrite, "fetches": text.Fetches, "chains": text.Chains, "locks_table": text.LocksTable, "nowait": text.NoWait,
 		"lock=rows": text.Lock == RowLock, "lock=key_share": text.Lock == KeyShare,
 		"cursor_lock=rows": text.CursorLock == RowLock, "cursor_lock=key_share": text.CursorLock == KeyShare,
 	} {
@@ -55,7 +55,7 @@ func TestDescribeAgreesWithTheSharedCases(t *testing.T) {
 		backslashes := strings.Contains(expected, "backslashes")
 		got := wordsOf(Describe(backslashes, query), backslashes)
 		if strings.HasPrefix(line, "scans:") {
-			got = sorted([]string{"scans:", []string{NoScan: "none", ScansPlan: "plan", ScansTables: "tables"}[Describe(false, query).Scans]})
+			got = sorted([]string{"scans:", []string{NoScan: "none", ScansPlan: "plan", ScansTables: "tables", ScansCode: "code"}[Describe(false, query).Scans]})
 		}
 		if got != sorted(strings.Fields(expected)) {
 			t.Errorf("%s: got %s", line, got)

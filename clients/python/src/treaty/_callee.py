@@ -31,16 +31,17 @@ def error_answer(status: int, error: str, message: str) -> Answer:
 
 def marked(binding: Binding, status: int, headers: list[tuple[str, str]]) -> list[tuple[str, str]]:
     """The headers of a response, with the request's receipt, its mark or its lock conflict."""
+    fails_busy = binding.was_busy and (status == 423 or status >= 500)
     if execution := binding.execution:
         headers = [header for header in headers if header[0].lower() not in RESULT_KEYS]
         if receipt := issue_receipt(binding, status):
             return [*headers, (RECEIPT_HEADER.lower(), receipt)]
         if execution.refusal:
             return [*headers, (REFUSED_HEADER.lower(), execution.token)]
-        if (execution.has_thrown or binding.decline) and not binding.has_open_conflict:
+        if (execution.has_thrown or binding.decline) and not (binding.has_open_conflict or fails_busy):
             return [*headers, (THROWN_HEADER.lower(), execution.token)]
     reports_conflict = binding.has_open_conflict if binding.execution else status >= 400 and binding.conflicted
-    if not reports_conflict or not binding.xid:
+    if not (reports_conflict or fails_busy) or not binding.xid:
         return headers
     marks = {CONFLICT_HEADER.lower(): binding.xid}
     if binding.conflict_row:

@@ -171,6 +171,7 @@ class Binding:
     hung: bool = False
     undone: bool = False  # the rollback is known to be complete
     conflicted: bool = False  # the request or a callee has met a lock conflict
+    was_busy: bool = False  # a statement with NOWAIT has met one, which counts only if the request fails
     callee_conflicted: bool = False  # no later write overcomes that
     conflict_row: str | None = None  # of the last conflict that named one
     conflicts: dict[object, object] = field(default_factory=dict)  # each one's statement, if that is comparable

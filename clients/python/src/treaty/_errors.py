@@ -110,19 +110,27 @@ def sqlstate(error: BaseException) -> object:
     return next(filter(None, map(_sqlstate, _causes(error))), None)
 
 
-def can_repeat(error: BaseException) -> bool:
-    """True if capture says that the conflict may be over after a rollback."""
+def _has_hint(error: BaseException, state: str, hint: str) -> bool:
     return any(
-        _sqlstate(cause) == "40001"
-        and "Repeating the local transaction can succeed."
-        in (getattr(cause, "hint", None), getattr(getattr(cause, "diag", None), "message_hint", None))
+        _sqlstate(cause) == state
+        and hint in (getattr(cause, "hint", None), getattr(getattr(cause, "diag", None), "message_hint", None))
         for cause in _causes(error)
     )
 
 
+def can_repeat(error: BaseException) -> bool:
+    """True if capture says that the conflict may be over after a rollback."""
+    return _has_hint(error, "40001", "Repeating the local transaction can succeed.")
+
+
+def is_nowait_error(error: BaseException) -> bool:
+    """True for capture's 55P03 for NOWAIT. That of a lock_timeout is no conflict."""
+    return _has_hint(error, "55P03", "NOWAIT does not wait for the holder.")
+
+
 def is_conflict(error: BaseException) -> bool:
     """True if the error or its cause is a lock conflict, of Treaty or of a database."""
-    return any(
+    return is_nowait_error(error) or any(
         isinstance(cause, Conflict)
         or isinstance(cause, ExceptionGroup)
         and all(map(is_conflict, cause.exceptions))
@@ -159,7 +167,7 @@ def conflict_row(error: BaseException) -> str | None:
         name = None
         if isinstance(cause, ExceptionGroup):
             name = next(filter(None, map(conflict_row, cause.exceptions)), None)
-        elif _sqlstate(cause) == "40001":
+        elif _sqlstate(cause) == "40001" or is_nowait_error(cause):
             name = getattr(getattr(cause, "diag", cause), "constraint_name", None)
         if cause.args[:1] in ((1205,), (1213,)) and (found := re.search(r" \[row (\S+)\]$", str(cause.args[-1]))):
             name = found[1]

@@ -347,7 +347,7 @@ class _Checkout:
         def noting(cursor: Any, *args: Any, **kwargs: Any) -> Any:
             if in_test_mode():
                 return method(cursor, *args, **kwargs)
-            with noting_statement((name, args, kwargs)):
+            with noting_statement((*args, name, kwargs)):
                 return call(cursor, *args, **kwargs)
 
         return noting

@@ -72,7 +72,7 @@ def _marking(send: Send, joined: list[Binding], is_outermost: bool = False) -> S
                 marks = not is_outermost or binding.has_open_conflict or execution.is_withheld
             else:
                 marks = binding.conflicted
-            if marks:
+            if marks or binding.was_busy and event["status"] >= 400:
                 event = {**event, "headers": _encoded(marked(binding, event["status"], _headers(event)))}
         await send(event)
 

@@ -16,7 +16,7 @@ from ._coordinator import check_environment, in_test_mode
 from ._direct.links import query_of
 from ._direct.session import iterate
 from ._errors import Error
-from ._hook.conflicts import noting_statement
+from ._hook.conflicts import note_failure, noting_statement
 from ._hook.private import require
 from ._hook.statements import (
     FETCH_METHODS,
@@ -194,7 +194,7 @@ def _after_execute(
 
 def _on_error(failure: Any) -> None:
     error = failure.original_exception
-    current_binding().note_statement_error(error)
+    note_failure(current_binding(), error)
     if (local := _local(failure.connection)) and isinstance(error, failure.dialect.loaded_dbapi.Error):
         local.aborted |= aborts_transaction(failure.dialect.name, error)
         if local.committing:  # another task's COMMIT is queued behind this statement

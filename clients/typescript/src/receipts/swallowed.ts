@@ -1,5 +1,6 @@
 // Keeps a scope's lock conflicts and refusals until the same statement succeeds. "Swallowed conflicts" in clients/README.md has the rules.
 import { createHash } from 'node:crypto';
+import { isConflict, isNowaitError } from '../errors.js';
 import { classify } from '../pg-text.js';
 
 /** Returns a statement's values, or undefined if the driver does not show them. It is called only after a failure. */
@@ -33,6 +34,11 @@ function keyOf(sql: unknown, valuesOf: ValuesOf): string | undefined {
 	} catch {
 		return undefined;
 	}
+}
+
+/** Tells whether the error is the conflict that the statement has asked for with NOWAIT. Its code may catch that. */
+export function isBusy(sql: unknown, error: unknown): boolean {
+	return isNowaitError(error) || (isConflict(error) && typeof sql === 'string' && classify(sql).nowait);
 }
 
 export class NotedFailures {

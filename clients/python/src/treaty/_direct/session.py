@@ -13,12 +13,13 @@ finds the locked rows by the plan, and keeps them locked until the decision. Whe
 extension's hook active, the server does all that within each statement of that local transaction.
 """
 
+import json
 import logging
 import re
 import time
 import uuid
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from functools import partial
@@ -56,6 +57,9 @@ _ESCAPES = (
     " transaction, and PREPARE TRANSACTION is not supported; send each statement by itself"
 )
 VERSION_MIN = 5  # of capture's functions
+REREAD_VERSION = 6  # the first with after_read_or_repeat()
+REREADS_MAX = 10
+_CREATES = re.compile(r"\b(?:DECLARE|INTO)\b", re.IGNORECASE)  # a plan does not show these effects
 _OUTDATED = 'refused: capture\'s functions in this database are too old for this package; run "treaty at install" again'
 _HAS_CAPTURE = "pg_catalog.to_regprocedure('treaty_at.version()') IS NOT NULL"
 _ONLY_LOCKS = re.compile(r'"verb" *: *"LOCK"')  # in the result of a seal
@@ -72,6 +76,7 @@ class Target:
     """What this process has learnt about one address."""
 
     is_direct: bool | None = None
+    version: int = 0  # of capture's functions, when a connection last asked
     is_strict: bool = False
     strict_until: float = 0.0  # new connections may reuse is_strict until then
     probes: bool = False
@@ -121,6 +126,10 @@ class _Local:
     work_key: str | None = None  # the coordinator may have it as open work
     refusal: BaseException | None = None  # why it must not commit
     failure: str | None = None  # why the global transaction must not commit
+
+
+class _Reread(Exception):
+    """A read that had no effect has seen a state that it must not return."""
 
 
 class Stream:
@@ -174,8 +183,10 @@ class Session:
             await link.command("RELEASE treaty_probe")
         if is_direct and not await link.ask_aside(link.test(_HAS_CAPTURE)):
             raise link.error("42704", f"{NEITHER} (the server rejects SET treaty_xid_once)")
-        if is_direct and not await link.ask_aside(link.test(f"treaty_at.version() >= {VERSION_MIN}")):
-            raise link.error("0A000", _OUTDATED)
+        if is_direct:
+            self._target.version = int(await link.ask_aside(link.value("treaty_at.version()::pg_catalog.text")) or 0)
+            if self._target.version < VERSION_MIN:
+                raise link.error("0A000", _OUTDATED)
         self.is_direct = self._target.is_direct = is_direct
         return is_direct
 
@@ -293,6 +304,7 @@ class Session:
             text = text._replace(cursor_lock=text.lock)
         if text.scans and query and isinstance(query.rows, Sequence) and len(query.rows) > 1 and _SETS.search(sql):
             text = text._replace(scans=Scans.TABLES)
+        rereads = REREADS_MAX if repeatable and not declares and self._can_reread(sql, text, query) else 0
         repeatable = repeatable and bool(binding.xid) and self._needs_wrapper(text)
         pause, deadline = REPEAT_FIRST, time.monotonic() + REPEAT_TIME
         with _in_flight(binding, text):
@@ -302,8 +314,11 @@ class Session:
                         return cast(T, None)
                     if read := query.pipelined if query else None:
                         read.is_clear = False
-                    async with self._step(binding, text, discard, query):
+                    async with self._step(binding, text, discard, query, sql, rereads > 0):
                         return cast(T, None) if read and read.is_clear else await send()
+                except _Reread:
+                    rereads -= 1
+                    continue
                 except Exception as error:
                     await self._raise_verdict(binding, error)
                     if not (repeatable and can_repeat(error)) or binding.ended or time.monotonic() > deadline:
@@ -312,6 +327,16 @@ class Session:
                         raise
                 await self.link.io.sleep(pause)
                 pause = min(2 * pause, REPEAT_MAX)
+
+    def _can_reread(self, sql: str, text: Text, query: Query | None) -> bool:
+        """True for a single plain read in an explicit local transaction."""
+        return (
+            self._target.version >= REREAD_VERSION
+            and text.scans is Scans.PLAN
+            and not (text.writes or text.lock or self._needs_wrapper(text))
+            and bool(query and isinstance(query.rows, Sequence) and len(query.rows) == 1)
+            and not _CREATES.search(sql)
+        )
 
     async def _raise_verdict(self, binding: Binding, error: BaseException) -> None:
         """If the deadlock detector has caused this cancel, raises an error that says why."""
@@ -367,7 +392,7 @@ class Session:
             return
         with noting_statement(), _in_flight(binding, text):
             try:
-                async with self._step(binding, text, query=query) as stream.holds_rows:
+                async with self._step(binding, text, query=query, sql=sql) as stream.holds_rows:
                     yield stream
                     succeeded = True
             except BaseException as error:
@@ -378,9 +403,18 @@ class Session:
 
     @asynccontextmanager
     async def _step(
-        self, binding: Binding, text: Text, discard: Callable[[], None] | None = None, query: Query | None = None
+        self,
+        binding: Binding,
+        text: Text,
+        discard: Callable[[], None] | None = None,
+        query: Query | None = None,
+        sql: str = "",
+        rereads: bool = False,
     ) -> AsyncIterator[bool]:
-        """Surrounds one attempt at a statement. Yields whether a wait for undecided rows may follow its rows."""
+        """Surrounds one attempt at a statement. Yields whether a wait for undecided rows may follow its rows.
+
+        If the caller `rereads`, this may raise _Reread in place of a conflict.
+        """
         link, kind = self.link, text.kind
         # A wrapper is open here only if an event listener runs a statement inside another one.
         if (
@@ -414,19 +448,21 @@ class Session:
             is_hooked = joins and await self._enter(binding, text, wraps)
             must_wait = joins and binding.xid and not is_hooked
             lock = self._lock_to_wait_for(text) if must_wait else Lock.NONE
-            try:
-                waits = [f"wait_for_locked_rows({'true' if lock is Lock.KEY_SHARE else 'false'})"] if lock else []
-                if must_wait and (self._probes or lock) and text.scans and await self._before_read(text, query):
-                    waits.append("after_read()")
-                yield bool(text.lock if is_hooked else waits)
-            except Exception as error:
-                await link.note_failure(error)
-                if not binding.xid and sqlstate(error) == "0A000":  # the role may have become strict
-                    self._is_strict, self._target.strict_until = None, 0
-                raise
-            await link.note_success(kind)
-            if waits:
-                await self._wait_for_rows(waits, discard)
+            async with self._not_waiting() if must_wait and text.nowait else nullcontext():
+                try:
+                    waits = [f"wait_for_locked_rows({'true' if lock is Lock.KEY_SHARE else 'false'})"] if lock else []
+                    is_probed = must_wait and (self._probes or lock) and text.scans
+                    if is_probed and await self._before_read(sql, text, query):
+                        waits.append("after_read()")
+                    yield bool(text.lock if is_hooked else waits)
+                except Exception as error:
+                    await link.note_failure(error)
+                    if not binding.xid and sqlstate(error) == "0A000":  # the role may have become strict
+                        self._is_strict, self._target.strict_until = None, 0
+                    raise
+                await link.note_success(kind)
+                if waits:
+                    await self._wait_for_rows(waits, discard, rereads)
             if wraps:
                 async with self._committing():
                     await link.command("COMMIT")
@@ -441,6 +477,19 @@ class Session:
         finally:
             if self._local:
                 await self.settle()
+
+    @asynccontextmanager
+    async def _not_waiting(self) -> AsyncIterator[None]:
+        """Tells capture of a NOWAIT, which no plan shows. A failed transaction loses the setting by its rollback."""
+        await self.link.command("SET LOCAL treaty.nowait = on")
+        try:
+            yield
+        except Exception:
+            if self.link.status() is Status.OPEN:
+                with suppress(Exception):  # the status may be a guess
+                    await self.link.command("SET LOCAL treaty.nowait = off")
+            raise
+        await self.link.command("SET LOCAL treaty.nowait = off")
 
     async def _enter(self, binding: Binding, text: Text, wraps: bool) -> bool:
         """Gives the local transaction the statement's xid, or the mark of outside code. True if it is hooked."""
@@ -498,8 +547,11 @@ class Session:
         local.cursor_lock = max(local.cursor_lock, text.cursor_lock)
         return max(text.lock, local.cursor_lock) if text.fetches else text.lock
 
-    async def _before_read(self, text: Text, query: Query | None) -> bool:
+    async def _before_read(self, sql: str, text: Text, query: Query | None) -> bool:
         """True if after_read() must follow the statement."""
+        if text.scans is Scans.CODE:
+            literal = re.sub(r"['\\]", r"\g<0>\g<0>", json.dumps([{"Call": sql}]))
+            return await self.link.test(f"treaty_at.before_read(E'{literal}')")
         if query and text.scans is Scans.PLAN and isinstance(query.rows, Sequence) and len(query.rows) <= PLANS_MAX:
             return any([await self._probe(query, values) for values in query.rows])
         return await self.link.test("treaty_at.before_read(NULL)")
@@ -509,15 +561,21 @@ class Session:
             return not (query.pipelined and query.pipelined.is_clear)
         return await self.link.before_read(query, values)
 
-    async def _wait_for_rows(self, waits: list[str], discard: Callable[[], None] | None) -> None:
+    async def _wait_for_rows(self, waits: list[str], discard: Callable[[], None] | None, rereads: bool) -> None:
         try:
-            await self.link.command("; ".join("SELECT treaty_at." + call for call in waits))
+            if not rereads:
+                return await self.link.command("; ".join("SELECT treaty_at." + call for call in waits))
+            if not await self.link.test("treaty_at.after_read_or_repeat()"):
+                return
         except BaseException as error:
             if self._local and self.link.status() is Status.OPEN:  # the statement has failed only for the application
                 self._local.refusal = self.link.error("25000", "the wait for locked rows was interrupted; roll back")
             if discard and isinstance(error, Exception):
                 discard()
             raise
+        if discard:
+            discard()
+        raise _Reread
 
     def _watch(self, local: _Local, binding: Binding) -> None:
         if binding not in local.watchers:
@@ -761,7 +819,8 @@ class BlockingSession:
         self, name: str, sql: str, send: "partial[Any]", repeatable: bool, cursor: Any, query: Query | None
     ) -> Any:
         """Runs a cursor's method. psycopg's copy() and stream() send nothing until their result is used."""
-        sql = METHOD_TEXTS.get(name, sql)
+        # As a DO, a function's call is code that may write, and capture finds its tables by its name.
+        sql = f"DO {sql}()" if name == "callproc" else METHOD_TEXTS.get(name, sql)
         if name == "copy":
             return self._copy(sql, send())
         if name == "stream":

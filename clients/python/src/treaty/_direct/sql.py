@@ -33,6 +33,7 @@ class Scans(IntEnum):
     NONE = 0
     PLAN = 1
     TABLES = 2  # EXPLAIN cannot take the text
+    CODE = 3  # capture finds the tables in the text of a CALL or DO
 
 
 class Text(NamedTuple):
@@ -46,6 +47,7 @@ class Text(NamedTuple):
     states_write: bool = False  # its keywords say that it writes, also as MySQL's SQL
     scans: Scans = Scans.NONE
     locks_table: bool = False
+    nowait: bool = False  # in a locking clause
 
 
 NO_CONTROL = (Kind.PASSIVE, Kind.QUERY)
@@ -93,6 +95,8 @@ _GAP = r"(?:\s|--[^\n\r]*+|/\*.*?\*/)++"  # the body of a DO still has its comme
 _LOCKING_CLAUSE = re.compile(
     rf"(?<![\w$])FOR{_GAP}(?:(KEY{_GAP})?SHARE|(?:NO{_GAP}KEY{_GAP})?UPDATE)(?![\w$])", re.IGNORECASE | re.DOTALL
 )
+_NOWAIT = re.compile(r"(?<![\w$])NOWAIT(?![\w$])", re.IGNORECASE)
+_SHARE_MODE = re.compile(r"(?<![\w$])SHARE\s+MODE(?![\w$])", re.IGNORECASE)  # MariaDB's locking clause
 
 
 def _split(sql: str, backslash_escapes: bool) -> Iterator[str]:
@@ -139,6 +143,8 @@ def _classify_statement(sql: str, source: str) -> Text:
     lock = Lock.KEY_SHARE if any(clauses) else Lock.ROWS if clauses or first == "EXECUTE" else Lock.NONE
     has_plan = first in _SCANS or first == "INSERT" and _SUBQUERY.search(sql)
     scans_tables = first == "CREATE" or first == "COPY" and not states_write
+    without_plan = Scans.CODE if first in ("CALL", "DO") else Scans.TABLES if scans_tables else Scans.NONE
+    clause = _NOWAIT.search(sql) and (_LOCKING_CLAUSE.search(sql) or _SHARE_MODE.search(sql))
     return Text(
         kind,
         writes,
@@ -148,7 +154,8 @@ def _classify_statement(sql: str, source: str) -> Text:
         cursor_lock=lock if first == "DECLARE" else Lock.NONE,
         fetches=first in ("FETCH", "MOVE"),
         states_write=states_write,
-        scans=Scans.PLAN if has_plan else Scans.TABLES if scans_tables else Scans.NONE,
+        scans=Scans.PLAN if has_plan else without_plan,
+        nowait=bool(clause and _NOWAIT.search(sql, clause.end())),
     )
 
 
@@ -170,6 +177,7 @@ def _classify(sql: str, backslash_escapes: bool) -> Text:
         any(text.states_write for text in texts),
         Scans.TABLES if any(text.scans for text in texts) else Scans.NONE,
         any(text.locks_table for text in texts),
+        any(text.nowait for text in texts),
     )
 
 

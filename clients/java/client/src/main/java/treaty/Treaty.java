@@ -12,6 +12,7 @@ import java.util.stream.Stream;
 import javax.net.ssl.SSLContext;
 import javax.sql.DataSource;
 import treaty.internal.Clients;
+import treaty.internal.ConflictRows;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.Coordinator.Request;
@@ -124,12 +125,12 @@ public final class Treaty implements AutoCloseable {
 
     /**
      * Returns whether the error or one of its causes is a lock conflict: a {@link ConflictException}, SQLSTATE 40001
-     * or 40P01, or MySQL's error 1213 or 1205.
+     * or 40P01, the 55P03 of NOWAIT for an undecided row, or MySQL's error 1213 or 1205.
      */
     public static boolean isConflict(Throwable error) {
         return causes(error).anyMatch(cause -> cause instanceof ConflictException || cause instanceof SQLException e
                 && ("40001".equals(e.getSQLState()) || "40P01".equals(e.getSQLState())
-                        || e.getErrorCode() == 1213 || e.getErrorCode() == 1205));
+                        || e.getErrorCode() == 1213 || e.getErrorCode() == 1205 || ConflictRows.isNowaitError(e)));
     }
 
     static Stream<Throwable> causes(Throwable error) {

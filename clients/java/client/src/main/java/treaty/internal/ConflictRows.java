@@ -8,7 +8,7 @@ import java.util.stream.Stream;
 import org.postgresql.util.PSQLException;
 
 /** Finds the name by which the coordinator queues for the row of a lock conflict. */
-final class ConflictRows {
+public final class ConflictRows {
     private static final Pattern ROW = Pattern.compile("(?=.*@)[!-~]{1,300}");
     private static final Pattern MYSQL_ROW = Pattern.compile(" \\[row (\\S+)]");
     private static final int CAUSES_MAX = 100;
@@ -31,8 +31,18 @@ final class ConflictRows {
             Matcher matcher = MYSQL_ROW.matcher(String.valueOf(error.getMessage()));
             return matcher.find() ? matcher.group(1) : null;
         }
-        return "40001".equals(error.getSQLState()) && error.getClass().getName().startsWith("org.postgresql.")
+        return "40001".equals(error.getSQLState()) && isOfPgJdbc(error) || isNowaitError(error)
                 ? PgJdbc.constraint(error) : null;
+    }
+
+    /** Returns whether it is capture's 55P03 for NOWAIT. That of a lock_timeout is no conflict. */
+    public static boolean isNowaitError(SQLException error) {
+        return "55P03".equals(error.getSQLState()) && isOfPgJdbc(error)
+                && "NOWAIT does not wait for the holder.".equals(PgJdbc.hint(error));
+    }
+
+    private static boolean isOfPgJdbc(SQLException error) {
+        return error.getClass().getName().startsWith("org.postgresql.");
     }
 
     /** Is loaded only for an error of that driver, which an application may lack. */
@@ -40,6 +50,11 @@ final class ConflictRows {
         static String constraint(SQLException error) {
             return error instanceof PSQLException e && e.getServerErrorMessage() != null
                     ? e.getServerErrorMessage().getConstraint() : null;
+        }
+
+        static String hint(SQLException error) {
+            return error instanceof PSQLException e && e.getServerErrorMessage() != null
+                    ? e.getServerErrorMessage().getHint() : null;
         }
     }
 }

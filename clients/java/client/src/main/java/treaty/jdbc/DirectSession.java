@@ -25,6 +25,9 @@ import treaty.jdbc.SqlText.Lock;
  */
 final class DirectSession extends Session {
     private static final int CAPTURE_VERSION_MIN = 5;
+    /** The first version with after_read_or_repeat(). */
+    private static final int REREAD_VERSION = 6;
+    private static final int REREADS_MAX = 10;
     private static final Duration REPEAT_TIME = Duration.ofSeconds(10);
     /** In the seal's result for a branch that has changed nothing. */
     private static final Pattern ONLY_LOCKS = Pattern.compile("\"verb\" *: *\"LOCK\"");
@@ -57,8 +60,8 @@ final class DirectSession extends Session {
         this.url = url;
     }
 
-    /** Throws unless the session's database has capture's functions, in a version that this class works with. */
-    static void requireCapture(Session session, SQLException notAProxy) throws SQLException {
+    /** Returns the version of capture's functions in the session's database. Throws unless this class works with it. */
+    static int requireCapture(Session session, SQLException notAProxy) throws SQLException {
         if (session.query("SELECT pg_catalog.to_regprocedure('treaty_at.seal(text)')") == null) {
             throw noCapture(notAProxy);
         }
@@ -70,6 +73,7 @@ final class DirectSession extends Session {
                     + " have version " + version + ", and this package needs " + CAPTURE_VERSION_MIN + " or later;"
                     + " run \"treaty at install DSN\"", "0A000");
         }
+        return version;
     }
 
     private static SQLException noCapture(SQLException cause) {
@@ -99,7 +103,7 @@ final class DirectSession extends Session {
         }
         boolean autocommit = postgres.isIdle() && connection.getAutoCommit();
         if (autocommit && text.kind() == Kind.QUERY && (xid != null || text.changesRows())) {
-            return runWrapped(context, repeatable, () -> callAndWait(context, text, repeatable, call));
+            return runWrapped(context, repeatable, () -> callAndWait(context, text, repeatable, false, call));
         }
         try {
             return autocommit ? call.call() : runInTransaction(context, text, repeatable, call);
@@ -145,7 +149,7 @@ final class DirectSession extends Session {
             return call.call();
         }
         enter(context, "");
-        Object result = callAndWait(context, text, repeatable, call);
+        Object result = callAndWait(context, text, repeatable, true, call);
         boolean wrote = text.writes() && mayHaveChanged(result);
         if (context.scope().xid() == null) {
             membership = wrote && membership == Membership.NONE ? Membership.WROTE_OUTSIDE : membership;
@@ -166,7 +170,7 @@ final class DirectSession extends Session {
         send(set);
     }
 
-    private Object callAndWait(Context context, SqlText text, boolean repeatable,
+    private Object callAndWait(Context context, SqlText text, boolean repeatable, boolean explicit,
             Computation<Object, SQLException> call) throws SQLException {
         cursorLock = cursorLock.or(text.cursorLock());
         Lock lock = text.fetches() ? text.lock().or(cursorLock) : text.lock();
@@ -186,16 +190,32 @@ final class DirectSession extends Session {
             }
             return null;
         };
-        if (probed) {
-            return callWithProbe(repeatable, call, wait);
+        if (probed && text.nowait()) {
+            return withNowait(() -> callWithProbe(repeatable, false, call, wait));
+        } else if (probed) {
+            boolean rereads = explicit && repeatable && !waits && !text.writes() && text.scans() == SqlText.Scans.PLAN
+                    && hook.direct().getOrDefault(url, 0) >= REREAD_VERSION;
+            return callWithProbe(repeatable, rereads, call, wait);
         }
         Object result = call.call();
         wait.call();
         return result;
     }
 
+    /** Tells capture of a NOWAIT, which no plan shows. A failed transaction loses the setting by its rollback. */
+    private Object withNowait(Computation<Object, SQLException> steps) throws SQLException {
+        send("SET LOCAL treaty.nowait = on");
+        try {
+            return steps.call();
+        } finally {
+            if (!connection.isClosed() && !postgres.isAborted()) {
+                send("SET LOCAL treaty.nowait = off");
+            }
+        }
+    }
+
     /** The wait for locked rows precedes after_read(), which forgets the rows that have changed meanwhile. */
-    private Object callWithProbe(boolean repeatable, Computation<Object, SQLException> call,
+    private Object callWithProbe(boolean repeatable, boolean rereads, Computation<Object, SQLException> call,
             Computation<Object, SQLException> waitForLockedRows) throws SQLException {
         var probe = new ReadProbe(connection, postgres, url, probes ? hook.compiledProbes() : null, call);
         ReadProbe.Next next = probe.before(repeatable);
@@ -214,6 +234,14 @@ final class DirectSession extends Session {
             result = call.call(); // it closes the earlier rows
         }
         waitForLockedRows.call();
+        int left = rereads && probe.canReread() ? REREADS_MAX : 0;
+        for (; left > 0 && next == ReadProbe.Next.AFTER_READ; left--) {
+            next = afterCall(() -> probe.mustReread() ? probe.before(false) : null);
+            if (next == null) {
+                return result;
+            }
+            result = call.call();
+        }
         if (next == ReadProbe.Next.AFTER_READ) {
             waitAfter("after_read()");
         }
@@ -221,9 +249,15 @@ final class DirectSession extends Session {
     }
 
     private Object waitAfter(String function) throws SQLException {
-        try {
+        return afterCall(() -> {
             send("SELECT treaty_at." + function);
             return null;
+        });
+    }
+
+    private <T> T afterCall(Computation<T, SQLException> wait) throws SQLException {
+        try {
+            return wait.call();
         } catch (SQLException e) {
             waitFailed = true;
             if (!postgres.isAborted()) { // the driver's autosave has undone the wait, but not the statement

@@ -6,7 +6,7 @@ import java.lang.reflect.Proxy;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.SQLFeatureNotSupportedException;
-import java.util.Set;
+import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
 import javax.sql.DataSource;
@@ -18,8 +18,8 @@ import treaty.internal.Scope;
 public final class Hook {
     private final Coordinator coordinator;
     private final boolean outsideByDefault;
-    /** The JDBC URLs that lead to PostgreSQL with a supported version of capture. A routing DataSource has several. */
-    private final Set<String> direct = ConcurrentHashMap.newKeySet();
+    /** The version of capture's functions, if supported, by JDBC URL. A routing DataSource has several. */
+    private final Map<String, Integer> direct = new ConcurrentHashMap<>();
     private final ProbeCache compiledProbes = new ProbeCache();
     private final AtomicBoolean warnedOfWrapper = new AtomicBoolean();
 
@@ -73,7 +73,7 @@ public final class Hook {
                 || ((HookedConnection) Proxy.getInvocationHandler(connection.unwrap(Hooked.class))).isPinned();
     }
 
-    Set<String> direct() {
+    Map<String, Integer> direct() {
         return direct;
     }
 

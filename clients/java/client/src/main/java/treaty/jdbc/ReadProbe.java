@@ -8,6 +8,7 @@ import java.util.Collections;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.regex.Pattern;
 import treaty.Computation;
 import treaty.internal.Json;
 import treaty.jdbc.ProbeCache.Probe;
@@ -25,6 +26,7 @@ final class ReadProbe {
     static final int STATEMENTS_MAX = 100;
     /** COALESCE makes a parameter without a type a text (25), which no setter with a signature declares. */
     private static final String DECLARED_TYPE = "coalesce(nullif(pg_catalog.pg_typeof(coalesce(?))::pg_catalog.oid, 25), 0)";
+    private static final Pattern CREATES = Pattern.compile("(?i)\\b(?:DECLARE|INTO)\\b");
 
     private final Connection connection;
     private final Postgres postgres;
@@ -100,11 +102,28 @@ final class ReadProbe {
             } else if (probe != null
                     && entry.note(select(probe.before(), query.parameters(), probe.json()), System.nanoTime())) {
                 again = true;
+            } else if (scans == Scans.CODE) {
+                again |= await(Json.write(List.of(Map.of("Call", query.sql()))));
             } else if (scans != Scans.NONE) {
                 again |= await(scans == Scans.PLAN ? planOf(query) : null);
             }
         }
         return again ? Next.AFTER_READ : Next.NOTHING;
+    }
+
+    /** Returns whether the call is one statement that can run again, and has no effect that its plan would hide. */
+    boolean canReread() throws SQLException {
+        return call != null && call.queries().size() == 1 && !call.statement().isCloseOnCompletion()
+                && !CREATES.matcher(call.queries().get(0).sql()).find();
+    }
+
+    /** As after_read(). In place of a conflict, it may return true; before() and the call must then be repeated. */
+    boolean mustReread() throws SQLException {
+        cache = null;
+        try (Statement select = connection.createStatement()) {
+            select.execute("SELECT treaty_at.after_read_or_repeat()::text");
+            return Session.firstValue(select).equals("true");
+        }
     }
 
     /** Returns whether the call's rows are valid. If not, before() and the call must be repeated. */

@@ -14,6 +14,7 @@ import treaty.RejectedException;
 import treaty.Treaty;
 import treaty.TreatyException;
 import treaty.UnavailableException;
+import treaty.internal.ConflictRows;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.Escapes;
@@ -70,7 +71,7 @@ abstract class Session {
             throw new SQLException("Treaty does not support " + server.getDriverName() + " " + server.getDriverVersion()
                     + " (" + e + "); upgrade Treaty, or use an earlier pgJDBC", "0A000", e);
         }
-        if (hook.direct().contains(server.getURL())) {
+        if (hook.direct().containsKey(server.getURL())) {
             return new DirectSession(hook, connection, postgres, server.getURL());
         }
         var proxy = new ProxySession(hook, connection, postgres);
@@ -88,12 +89,11 @@ abstract class Session {
             }
             proxy.rollBack();
             try {
-                DirectSession.requireCapture(proxy, e);
+                hook.direct().put(server.getURL(), DirectSession.requireCapture(proxy, e));
             } finally {
                 proxy.rollBack();
             }
         }
-        hook.direct().add(server.getURL());
         return new DirectSession(hook, connection, postgres, server.getURL());
     }
 
@@ -128,6 +128,9 @@ abstract class Session {
             });
         } catch (SQLException thrown) {
             SQLException e = explain(context, thrown);
+            if (ConflictRows.isNowaitError(e) || text.nowait() && Treaty.isConflict(e)) {
+                throw e; // the statement has asked for it, so its code may catch it
+            }
             scope.note(e);
             if (failsAttempt(context, e)) {
                 scope.noteStatementConflict(identity.get(), e);
@@ -156,6 +159,9 @@ abstract class Session {
     final SQLException fetchFailed(SQLException thrown) {
         Context context = local != null ? local : hook.context();
         SQLException error = explain(context, thrown);
+        if (ConflictRows.isNowaitError(error)) {
+            return error;
+        }
         context.scope().note(error);
         if (failsAttempt(context, error)) {
             context.scope().noteStatementConflict(null, error);

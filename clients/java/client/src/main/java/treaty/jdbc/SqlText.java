@@ -14,6 +14,7 @@ final class SqlText {
     private static final Set<String> WRITES = Set.of("INSERT", "UPDATE", "DELETE", "MERGE", "REPLACE");
     private static final Set<String> RUNS =
             Set.of("CALL", "DO", "EXECUTE", "COPY", "FETCH", "MOVE", "TRUNCATE", "{");
+    private static final Set<String> CODE = Set.of("CALL", "DO", "{");
     private static final Set<String> PASSIVE = Set.of("SET", "SHOW", "LOCK", "RESET", "DISCARD");
     private static final Set<String> QUERIES = Set.of("SELECT", "WITH", "VALUES", "TABLE", "DECLARE", "EXPLAIN");
     private static final Set<String> SCANS =
@@ -33,11 +34,16 @@ final class SqlText {
     private Lock cursorLock = Lock.NONE;
     private boolean fetches;
     private boolean locksTable;
+    private boolean nowait;
     private boolean namesTable;
     private Scans scans = Scans.NONE;
 
     /** What a probe can learn of the rows that a text reads. */
-    enum Scans { NONE, PLAN, TABLES }
+    enum Scans {
+        NONE, PLAN, TABLES,
+        /** Capture finds the tables in the text of a CALL or DO. */
+        CODE
+    }
 
     /** A statement's effect on its local transaction. */
     enum Kind {
@@ -79,7 +85,7 @@ final class SqlText {
             for (var lexer = new SqlLexer(text, postgres, backslashes); !lexer.atEnd();) {
                 if (add(lexer)) {
                     statements++;
-                    scans = scans == Scans.PLAN && !isFirst ? Scans.TABLES : scans;
+                    scans = scans != Scans.NONE && !isFirst ? Scans.TABLES : scans;
                 }
                 isFirst = false;
             }
@@ -96,6 +102,11 @@ final class SqlText {
 
     boolean locksTable() {
         return locksTable;
+    }
+
+    /** A locking clause has NOWAIT. */
+    boolean nowait() {
+        return nowait;
     }
 
     boolean ends() {
@@ -175,6 +186,8 @@ final class SqlText {
             String token = raw.toUpperCase(Locale.ROOT);
             namesTable |= token.equals("FROM") || token.equals("TABLE");
             hasTo |= token.equals("TO");
+            // MariaDB has LOCK IN SHARE MODE.
+            nowait |= token.equals("NOWAIT") && (locks != Lock.NONE || previous.equals("MODE")) && !head[0].equals("LOCK");
             if (token.equals("FOR")) {
                 clause = token;
             } else if (!clause.isEmpty()) {
@@ -196,6 +209,8 @@ final class SqlText {
                     scans = Scans.PLAN;
                 } else if (head[0].equals("CREATE") || head[0].equals("COPY") && token.equals("TO")) {
                     scans = Scans.TABLES;
+                } else if (words == 0 && CODE.contains(token)) {
+                    scans = Scans.CODE;
                 }
                 words++;
             }

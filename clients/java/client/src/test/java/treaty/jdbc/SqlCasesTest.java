@@ -41,7 +41,7 @@ final class SqlCasesTest {
                 "changes_rows", text.changesRows(), "states_write", text.statesWrite(), "fetches", text.fetches(),
                 "chains", text.chains(), "lock=" + text.lock(), text.lock() != SqlText.Lock.NONE,
                 "cursor_lock=" + text.cursorLock(), text.cursorLock() != SqlText.Lock.NONE,
-                "locks_table", text.locksTable());
+                "locks_table", text.locksTable(), "nowait", text.nowait());
         properties.forEach((word, holds) -> {
             if (holds && text.kind() != SqlText.Kind.ESCAPE) {
                 words.add(word.toLowerCase(Locale.ROOT));

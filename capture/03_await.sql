@@ -75,7 +75,8 @@ DECLARE
 BEGIN
   GET DIAGNOSTICS callers = PG_CONTEXT;
   RETURN current_setting('treaty.nowait', true) IS NOT DISTINCT FROM 'on' OR treaty_at.is_hooked()
-    AND concat(current_query(), ';', callers) ~* (treaty_at.locking_clause_pattern() || $re$[^;']*\mnowait\M$re$);
+    AND concat(treaty_at.without_strings(current_query()), ';', callers)
+        ~* (treaty_at.locking_clause_pattern() || $re$[\w\s,"]*\mnowait\M$re$);
 END $$;
 
 -- The error of a wait that has given up; `reasons` are those of reasons_to_give_way(). Agents read

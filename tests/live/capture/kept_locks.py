@@ -165,14 +165,13 @@ def test_a_kept_lock_stops_only_writers_and_lockers_of_its_row(way):
 
 @in_every_way
 def test_only_for_update_keeps_new_children_out(way):
-    """The parser keeps no such lock."""
     run(way.admin, "INSERT INTO card VALUES (9, 2)")
     children = ["INSERT INTO card VALUES (1, 1)", "UPDATE card SET customer = 1 WHERE id = 9"]
     read = LOCK.removesuffix("FOR UPDATE")
     weaker = [[read + way.share], [WRITE], *[[read + "FOR NO KEY UPDATE"]] * (not way.is_mysql)]
     for texts in [LOCK], [LOCK, WRITE], [WRITE, LOCK], *weaker:
         holder = way.hold(*texts)
-        expected = way.name == "capture" and LOCK in texts
+        expected = LOCK in texts
         check_equal(f"the children beside {texts}", [way.conflicts(text) for text in children], [expected] * 2)
         way.visit(holder, "INSERT INTO card VALUES (2, 1)")
         way.end(holder, "rollback")

@@ -6,7 +6,7 @@ usage: undo.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 
 import json
 
-from capture_world import check, check_equal, main, until
+from capture_world import NATIVE, check, check_equal, main, until
 
 QUEUE = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()"
 PLAIN = "t (id int PRIMARY KEY, name text, pos int UNIQUE, hits int)"
@@ -141,6 +141,8 @@ def test_at_check_names_the_limits_as_warnings(w):
         "table public.cache is unlogged",
         "view public.locked",
     ]
+    if NATIVE:  # it keeps those locks itself
+        expected = [words for words in expected if not words.startswith(("routine", "view"))]
     found = warnings()
     check(
         "the warnings",

@@ -362,14 +362,14 @@ def a_rival_lends_only_a_deposit_that_is_decided(s: Service, hook: str) -> None:
 @direct_case
 @about_probes
 def only_a_locking_statement_waits_for_the_locked_rows(s: Service, hook: str) -> None:
-    """A function has locked the undecided row, so each wait that the hook sends is a conflict."""
+    """A view has locked the undecided row, so each wait that the hook sends is a conflict."""
 
     def check_texts(s: Service, waits: bool, *texts: str) -> None:
         same(meets_conflict(s, sql(hook, "commit", *UNDECIDED, "SET LOCAL treaty.lock_wait = '1ms'", *texts)), waits)
 
     p, holder = deposit(s, hook)
     hidden, none, row = (
-        f"SELECT lock_item('{p}')",
+        f"SELECT n FROM locked_items WHERE id = '{p}'",
         "SELECT n FROM items WHERE false",
         f"SELECT n FROM items WHERE id = '{p}'",
     )

@@ -24,7 +24,7 @@ SCHEMA = [
         " FOR EACH ROW EXECUTE FUNCTION put_new()"
     ),
     f"CREATE FUNCTION gate() RETURNS int LANGUAGE sql AS 'SELECT pg_advisory_xact_lock_shared({GATE}); SELECT 0'",
-    "CREATE FUNCTION lock_item(id text) RETURNS int LANGUAGE sql AS 'SELECT n FROM items WHERE id = $1 FOR UPDATE'",
+    "CREATE VIEW locked_items AS SELECT * FROM items FOR UPDATE",
     "CREATE VIEW gated AS SELECT gate()",
 ]
 

@@ -68,7 +68,7 @@ DECLARE
   code text := treaty_at.without_strings(regexp_replace(source COLLATE "C",
     $re$\mexecute\s+'([^']*)'(?=\s*(?:;|into\M|using\M))$re$, E'\\1\n', 'gi'));
 BEGIN
-  IF code ~* $re$\mexecute\M|^\s*do\M[^$]*\Z$re$ THEN
+  IF code ~* $re$\mexecute\M|^\s*do\M[\w\s;]*\Z$re$ THEN
     RETURN 'execute; ' || source;
   END IF;
   RETURN regexp_replace(code, $re$\m(?:only|lateral|is\s+(?:not\s+)?distinct\s+from)\M$re$, ' ', 'gi');
@@ -278,7 +278,7 @@ DECLARE
 BEGIN
   IF plan IS NULL THEN
     RETURN jsonb_build_object('advisory', true, 'locks ' || 'pg_locks'::regclass::oid, true);
-  ELSIF treaty_at.code_of(call) !~* E'^\\s*call\\M' THEN
+  ELSIF treaty_at.code_of(call) ~* $re$^execute; |^\s*do\M[\w\s]*[$]$re$ THEN -- a block of code
     RETURN treaty_at.uses_of(call, has_plan => false);
   END IF;
   RETURN treaty_at.uses_of_statement(

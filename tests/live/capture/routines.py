@@ -73,6 +73,7 @@ READERS = (
     ),
     (f"CREATE PROCEDURE p(OUT n int) LANGUAGE plpgsql AS $$ BEGIN {READ}; END $$", "CALL p(NULL)"),
     ("SELECT", f"DO $$ DECLARE n int; BEGIN {READ}; END $$"),
+    ("SELECT", f"DO 'DECLARE n int; BEGIN {READ}; END' LANGUAGE plpgsql"),
     (
         "CREATE SCHEMA b; CREATE TABLE b.account (id int PRIMARY KEY, balance int);" + BALANCE,
         "SELECT balance_of(1)",

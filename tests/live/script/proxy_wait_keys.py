@@ -383,7 +383,9 @@ def the_wait_is_the_usual_one() -> None:
         check_equal("the row to queue for", got.message.split()[-1], refused.split()[-1])
     check_equal("a duplicate in brackets", reader.query("INSERT INTO orders VALUES ((7), 'q', 0)").error, CONFLICT)
     xid = alone.begin(reader, "BEGIN")
-    check_equal("NOWAIT", reader.query(READ + " AND paid = 0 FOR UPDATE NOWAIT").error, 1205)
+    check_equal(
+        "NOWAIT", reader.query(READ + " AND paid = 0 FOR UPDATE NOWAIT").error, 1205 if reader.mariadb else 3572
+    )
     reader.run("ROLLBACK")
     answer = pool.submit(reader.query, READ)
     until("the waiter is listed", lambda: xid.split(":")[-1] in alone.leader().cli("lock", "waits"))

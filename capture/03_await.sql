@@ -180,6 +180,7 @@ BEGIN
       PERFORM treaty_at.announce_wait(holder, rel);
       is_announced := true;
       is_nowait := me <> '' AND treaty_at.has_nowait();
+      queues := queues AND NOT treaty_at.may_be_caught(); -- a handler could hide the row's name
     END IF;
     IF row_name IS NULL AND me <> '' THEN
       SELECT * INTO row_name, held_since FROM treaty_at.held_row(holder, rel, need);

@@ -289,6 +289,10 @@ BEGIN
   IF treatment IN ('captured', 'partitioned') THEN
     PERFORM treaty_at.ensure_trigger(rel, 'treaty_inserted',
       'AFTER INSERT', 'STATEMENT' || in_global, 'treaty_at.on_inserted');
+    IF treaty_at.has_own_triggers(rel, 4) THEN
+      PERFORM treaty_at.ensure_trigger(rel, 'treaty_inserting',
+        'BEFORE INSERT', 'STATEMENT' || in_global, 'treaty_at.on_inserting');
+    END IF;
     IF forces_security THEN
       PERFORM treaty_at.ensure_trigger(rel, 'treaty_upserted',
         'AFTER UPDATE', 'STATEMENT' || in_global, 'treaty_at.on_inserted');

@@ -495,7 +495,8 @@ DECLARE
   note text := treaty_at.note_name(TG_RELID);
   skipped boolean;
   waits_blindly boolean;
-  ignored text := CASE WHEN treaty_at.has_routines() AND NOT treaty_at.is_hooked() THEN treaty_at.note_insert(TG_RELID) END;
+  ignored text := CASE WHEN treaty_at.has_routines() AND NOT treaty_at.is_hooked()
+                       THEN treaty_at.note_insert(TG_RELID, has_run => true) END;
 BEGIN
   IF coalesce(current_setting(note, true), '') = '' THEN
     RETURN NULL;

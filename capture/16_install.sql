@@ -227,7 +227,7 @@ BEGIN
     treaty_at.has_routines, treaty_at.may_have_uses, treaty_at.uses_of_plan, treaty_at.used_tables,
     treaty_at.routine_entry, treaty_at.note_uses, treaty_at.await_uses, treaty_at.settle_uses,
     treaty_at.settle_routines, treaty_at.refuse_caught_conflict, treaty_at.keep_advisory_locks,
-    treaty_at.note_multi,
+    treaty_at.note_multi, treaty_at.tables_to_await, treaty_at.may_lack_key,
     -- The extension does only what the functions above let the caller do.
     treaty_at.native, treaty_at.is_native, treaty_at.load_native, treaty_at.native_problem,
     treaty_at.is_hooked, treaty_at.decide_for_hook, treaty_at.keep_for_hook, treaty_at.search_for_row,

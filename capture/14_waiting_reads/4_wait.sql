@@ -224,6 +224,7 @@ DECLARE
   seen_at timestamptz;
   may_lock boolean := coalesce(pg_catalog.strpos(plan, '"LockRows"') > 0, true);
   has_uses boolean;
+  ignored text;
 BEGIN
   IF treaty_at.is_hooked() THEN
     RETURN treaty_at.reads_wait(); -- after true, an older client compiles the text, which saves its EXPLAIN
@@ -236,6 +237,7 @@ BEGIN
     entry := treaty_at.await_fitting(entry);
   END IF;
   has_uses := CASE WHEN treaty_at.may_have_uses(plan) THEN treaty_at.await_uses(treaty_at.uses_of_plan(plan::jsonb)) END;
+  ignored := CASE WHEN treaty_at.has_routines() THEN treaty_at.renew_since() END;
   -- Under an old snapshot, the statement sees what the probe has seen.
   IF entry IS NULL OR entry ->> 'tables' = '{}' OR plan IS NOT NULL AND treaty_at.has_old_snapshot() THEN
     RETURN has_uses IS TRUE;

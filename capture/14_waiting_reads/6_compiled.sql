@@ -74,7 +74,7 @@ BEGIN
   END IF;
   IF is_clear AND probe -> 'uses' <> 'null' THEN
     is_clear := pg_catalog.current_setting('treaty.reads', true) IS NOT DISTINCT FROM 'undecided'
-                OR treaty_at.contested(treaty_at.used_tables(probe -> 'uses', 'reads')) = '{}';
+                OR treaty_at.contested(treaty_at.tables_to_await(probe -> 'uses')) = '{}';
     ignored := CASE WHEN is_clear THEN treaty_at.note_uses(probe -> 'uses', seen::text) END;
   END IF;
   IF is_clear AND pg_catalog.current_setting('treaty.keeps', true) = 'on' THEN

@@ -3,7 +3,7 @@
 --
 -- A result, the *uses*, is a JSON object whose keys are a word, perhaps with a table's oid:
 --   reads T     a statement may read any row of T
---   finds T     one finds a row of T by its primary key, and writes or locks that
+--   finds T     one finds a row of T by its primary key, and waits for that row before its value can matter
 --   may_read T  as reads, if T is then locked: a partition, or one of several tables with that name
 --   locks T     a statement locks rows of T, and `notes T` if it passes them to treaty_at.wait()
 --   dynamic     its statements are unknown, and `dynamic_locks` if they may lock rows
@@ -142,7 +142,18 @@ BEGIN
                     WHERE attrelid = rel AND (n.schema IN ('new', 'old')) IS NOT TRUE);
 END $$;
 
+CREATE OR REPLACE FUNCTION treaty_at.has_checks(rel oid) RETURNS boolean LANGUAGE sql STABLE AS $$
+  SELECT EXISTS (SELECT FROM pg_catalog.pg_constraint WHERE conrelid = rel AND contype = 'c')
+$$;
+
+-- Whether the table has a trigger of the application's for one of these bits of pg_trigger.tgtype.
+CREATE OR REPLACE FUNCTION treaty_at.has_own_triggers(rel oid, events int) RETURNS boolean LANGUAGE sql STABLE AS $$
+  SELECT EXISTS (SELECT FROM pg_catalog.pg_trigger g JOIN pg_catalog.pg_proc p ON p.oid = g.tgfoid
+                 WHERE g.tgrelid = rel AND g.tgtype & events > 0 AND treaty_at.has_source(p))
+$$;
+
 -- The uses of one statement of a routine, and the `further` code in the views and policies that it reads.
+-- `trusts T` is for a row that it finds by key, and whose value some code gets before the wait.
 CREATE OR REPLACE FUNCTION treaty_at.tables_in(statement text, OUT uses text[], OUT further text[])
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -172,8 +183,11 @@ BEGIN
       further := further || treaty_at.code_of(rtrim(pg_get_viewdef(t.rel), ';') || CASE WHEN locks THEN ' FOR UPDATE' ELSE '' END);
     ELSIF t.relkind = 'r' THEN
       uses := uses || (CASE WHEN NOT t.is_certain THEN 'may_read '
-                            WHEN t.is_alone AND keeps_row AND treaty_at.finds_by_key(statement, t.rel) THEN 'finds '
-                            ELSE 'reads ' END || t.rel);
+                            WHEN NOT (t.is_alone AND keeps_row AND treaty_at.finds_by_key(statement, t.rel)) THEN 'reads '
+                            WHEN notes THEN 'finds '
+                            WHEN locks OR treaty_at.has_own_triggers(t.rel, 24) THEN 'trusts '
+                            WHEN treaty_at.has_checks(t.rel) THEN 'reads '
+                            ELSE 'finds ' END || t.rel);
       IF locks THEN
         uses := uses || (CASE WHEN notes AND t.is_alone THEN 'notes ' ELSE 'locks ' END || t.rel);
       END IF;
@@ -194,6 +208,7 @@ DECLARE
   statement text;
   events int;
   part record;
+  may_fail boolean := false;
   uses text[] := '{}';
 BEGIN
   FOR n IN 1..2147483647 LOOP
@@ -203,6 +218,7 @@ BEGIN
     IF code ~* 'pg_(try_)?advisory_(xact_)?lock' THEN
       uses := uses || ARRAY['advisory', CASE WHEN n > 1 OR NOT has_plan THEN 'locks ' || 'pg_locks'::regclass::oid END];
     END IF;
+    may_fail := may_fail OR code ~* $re$\m(assert|exception|raise(?!\s+(debug|log|info|notice|warning)\M))\M$re$;
     IF code LIKE 'execute; %' THEN
       uses := uses || ARRAY['dynamic', CASE WHEN code ~* treaty_at.locking_clause_pattern() THEN 'dynamic_locks' END];
     END IF;
@@ -215,16 +231,20 @@ BEGIN
       END IF;
       events := 4 * (statement ~* E'\\minsert\\M')::int + 8 * (statement ~* E'\\mdelete\\M')::int
                 + 16 * (statement ~* E'\\mupdate\\M')::int;
-      FOR part IN SELECT w.* FROM treaty_at.names_in(statement, target) m, treaty_at.tables_named(m.schema, m.name) rel,
-                                  treaty_at.calls_of_write(rel, events) w
+      FOR part IN SELECT rel, w.* FROM treaty_at.names_in(statement, target) m,
+                    treaty_at.tables_named(m.schema, m.name) rel, treaty_at.calls_of_write(rel, events) w
       LOOP
+        may_fail := may_fail OR treaty_at.has_checks(part.rel);
         further := further || ARRAY(SELECT treaty_at.routine_code(p) FROM treaty_at.routines_in(part.calls) p);
         uses := uses || CASE WHEN part.is_deferred THEN 'deferred' END;
       END LOOP;
     END LOOP;
     codes := codes || ARRAY(SELECT unnest(further) EXCEPT SELECT unnest(codes));
   END LOOP;
-  RETURN (SELECT nullif(jsonb_object_agg(u, true), '{"deferred": true}') FROM unnest(uses) u WHERE u IS NOT NULL);
+  -- No wait follows an error, and a handler frees the row. So such code waits for the table, before it runs.
+  RETURN (SELECT nullif(jsonb_object_agg(replace(u, 'trusts', CASE WHEN may_fail THEN 'reads' ELSE 'finds' END), true),
+                        '{"deferred": true}')
+          FROM unnest(uses) u WHERE u IS NOT NULL);
 END $$;
 
 -- uses_of() a statement that has these calls and writes, or NULL. A session keeps the results until the

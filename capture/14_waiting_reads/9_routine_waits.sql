@@ -38,30 +38,54 @@ CREATE OR REPLACE FUNCTION treaty_at.note_multi() RETURNS text LANGUAGE sql AS $
                                ((pg_catalog.mxid_age('1')::bigint + 1) & 4294967295)::text), true)
 $$;
 
+-- The tables whose present holders could make these routines fail.
+CREATE OR REPLACE FUNCTION treaty_at.tables_to_await(uses jsonb) RETURNS oid[] LANGUAGE plpgsql AS $$
+BEGIN
+  RETURN treaty_at.used_tables(uses, 'reads') || ARRAY(
+    SELECT t FROM pg_catalog.unnest(treaty_at.used_tables(uses, 'finds')) t WHERE treaty_at.may_lack_key(t)
+    UNION ALL
+    SELECT t FROM pg_catalog.unnest(treaty_at.used_tables(uses, 'may_read')) t
+    WHERE pg_catalog.pg_table_is_visible(coalesce(pg_catalog.pg_partition_root(t), t)));
+END $$;
+
 -- Before a statement: waits for the present holders, so that its routines do not fail on their values.
 CREATE OR REPLACE FUNCTION treaty_at.await_uses(uses jsonb) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
   ignored jsonb := CASE WHEN uses IS NOT NULL AND treaty_at.reads_wait()
-    THEN treaty_at.await_fitting(treaty_at.routine_entry(treaty_at.used_tables(uses, 'reads'))) END;
+    THEN treaty_at.await_fitting(treaty_at.routine_entry(treaty_at.tables_to_await(uses))) END;
 BEGIN
-  RETURN treaty_at.note_uses(uses, treaty_at.renew_since());
+  RETURN treaty_at.note_uses(uses, pg_catalog.pg_current_snapshot()::text);
 END $$;
 
--- The client sends no probe for an INSERT of values or a COPY, so their trigger calls this.
-CREATE OR REPLACE FUNCTION treaty_at.note_insert(rel regclass) RETURNS boolean LANGUAGE plpgsql AS $$
+-- The client sends no probe for an INSERT of values or a COPY, so their triggers call this: always after
+-- the statement, and also before it if the table has triggers of the application's.
+CREATE OR REPLACE FUNCTION treaty_at.note_insert(rel regclass, has_run boolean) RETURNS boolean
+LANGUAGE plpgsql AS $$
 DECLARE
   started text := EXTRACT(epoch FROM statement_timestamp());
   noted text := coalesce(current_setting('treaty.noted', true), '');
   query text := CASE WHEN split_part(noted, ' ', 1) <> started THEN treaty_at.without_strings(current_query()) END;
+  uses jsonb;
 BEGIN
   IF noted = started || ' ' || rel::oid OR treaty_at.branch_state() NOT IN ('', 'written') THEN
     RETURN false;
   END IF;
   noted := set_config('treaty.noted', started || ' ' || rel::oid, true);
   -- The text may name a view, and ON CONFLICT may update.
-  RETURN treaty_at.note_uses(treaty_at.uses_of_statement(query, format('insert into %s %s %s;', rel,
+  uses := treaty_at.uses_of_statement(query, format('insert into %s %s %s;', rel,
     substring(query COLLATE "C", $re$(?i)\minsert\s+into\s+$re$ || treaty_at.typed_name_pattern()),
-    CASE WHEN query ~* $re$\mdo\s+update\M$re$ THEN 'update' END)), current_setting('treaty.since', true));
+    CASE WHEN query ~* $re$\mdo\s+update\M$re$ THEN 'update' END));
+  RETURN CASE WHEN has_run THEN treaty_at.note_uses(uses, current_setting('treaty.since', true))
+              ELSE treaty_at.await_uses(uses) END;
+END $$;
+
+CREATE OR REPLACE FUNCTION treaty_at.on_inserting() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+  ignored boolean := CASE WHEN treaty_at.has_routines() AND NOT treaty_at.is_hooked()
+                          THEN treaty_at.note_insert(TG_RELID, has_run => false) END;
+BEGIN
+  RETURN NULL;
 END $$;
 
 -- For treaty_at.wait(): remembers a row that a routine is about to lock. After 100, the table is scanned.
@@ -103,7 +127,9 @@ BEGIN
 END $$;
 
 -- Whether a key that a statement has sought may have been missing because of an undecided change.
-CREATE OR REPLACE FUNCTION treaty_at.may_lack_key(target oid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION treaty_at.may_lack_key(target oid) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 DECLARE
   key int[] := treaty_at.positions_of(target, treaty_at.key_columns(target));
 BEGIN
@@ -166,21 +192,24 @@ BEGIN
   RETURN true;
 END $$;
 
--- Marks the local transaction if a routine's handler may catch the conflict that is about to be raised.
--- Unlike a setting, a sequence's currval() outlives that handler's subtransaction.
-CREATE OR REPLACE FUNCTION treaty_at.note_conflict() RETURNS void
-LANGUAGE plpgsql SET jit = off AS $$
+-- Whether a routine's handler may catch a conflict that is raised now.
+CREATE OR REPLACE FUNCTION treaty_at.may_be_caught() RETURNS boolean LANGUAGE plpgsql SET jit = off AS $$
 DECLARE
   catches CONSTANT text := $re$^execute; .*\m(except|catch)\M|\mexception\s+when\M.*$re$
     || $re$\m(others|sqlstate|serialization_failure|transaction_rollback|lock_not_available)\M$re$;
   stack text;
 BEGIN
-  IF treaty_at.current_xid() = '' OR current_setting('transaction_read_only')::boolean THEN
-    RETURN;
-  END IF;
   GET DIAGNOSTICS stack = PG_CONTEXT;
-  IF strpos(stack, 'inline_code_block') > 0 AND current_query() ~* catches
-     OR EXISTS (SELECT FROM treaty_at.routines_in(stack) p WHERE treaty_at.routine_code(p) ~* catches) THEN
+  RETURN strpos(stack, 'inline_code_block') > 0 AND current_query() ~* catches
+      OR EXISTS (SELECT FROM treaty_at.routines_in(stack) p WHERE treaty_at.routine_code(p) ~* catches);
+END $$;
+
+-- Marks the local transaction before such a conflict. Unlike a setting, a sequence's currval() outlives the
+-- handler's subtransaction.
+CREATE OR REPLACE FUNCTION treaty_at.note_conflict() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  IF treaty_at.current_xid() <> '' AND NOT current_setting('transaction_read_only')::boolean
+     AND NOT treaty_at.has_nowait() AND treaty_at.may_be_caught() THEN
     PERFORM setval('treaty_at.caught', (EXTRACT(epoch FROM now()) * 1e6)::bigint);
   END IF;
 END $$;

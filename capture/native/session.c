@@ -122,6 +122,9 @@ void sql_note_failure(void)
 	MemoryContextReset(failure.memory);
 	failure.error = CopyErrorData();
 	failure.statement = GetCurrentStatementStartTimestamp();
+	/* A function may catch that one; see raise_row_conflict(). */
+	if (failure.error->hint && !strncmp(failure.error->hint, "NOWAIT ", 7))
+		failure.error = NULL;
 	MemoryContextSwitchTo(previous);
 }
 

@@ -33,7 +33,7 @@ static const char changed_promises[] =
 	"  - Every writer waits for undecided rows, and gets 40001 if their transaction rolls\n"
 	"    back or takes over 10 s. So do TRUNCATE and DDL. Locks end in phase two.\n"
 	"    A write without an xid waits up to 2 min.\n"
-	"  - A locking read in a function or view waits only with \"AND treaty_at.wait(alias)\".\n"
+	"  - Without the extension, a function or trigger can wait for whole tables.\n"
 	"  - NOTIFY is sent at the local commit, and a rollback sends none.\n"
 	"  - Trusted tables and functions are undone too, and DDL is always refused.\n"
 	"  - A rollback fires no trigger, so it restores updated_at and version counters too;\n"

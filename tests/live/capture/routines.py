@@ -105,6 +105,21 @@ BYSTANDERS = (
         "UPDATE account SET balance = 1 WHERE id = 2",
     ),
 )
+POOR = "IF n < 50 THEN RAISE 'insufficient'; END IF"
+SPEND = "UPDATE account SET balance = balance - 50 WHERE id = 1"
+CHECKED = "ALTER TABLE account ADD CHECK (balance >= 0);"
+# The same for code that would fail or decline while the first account is empty or gone.
+REFUSERS = (
+    (function("f()", f"{READ} FOR UPDATE; {POOR}; RETURN 1"), "SELECT f()"),
+    (function("f()", f"{READ} AND treaty_at.wait(account) FOR UPDATE; {POOR}; RETURN 1"), "SELECT f()"),
+    (function("f()", f"{SPEND}; ASSERT FOUND; RETURN 1"), "SELECT f()"),
+    (CHECKED + function("f()", f"{SPEND}; RETURN 1"), "SELECT f()"),
+    (CHECKED + function("f()", f"{SPEND}; RETURN 1; EXCEPTION WHEN check_violation THEN RETURN 0"), "SELECT f()"),
+    (CHECKED + trigger("other", "BEFORE INSERT", SPEND), "INSERT INTO other VALUES (2, 2)"),
+    (trigger("other", "BEFORE INSERT", f"{READ}; {POOR}"), "INSERT INTO other VALUES (2, 2)"),
+    (trigger("other", "AFTER INSERT", f"{READ}; {POOR}", "INITIALLY DEFERRED"), "INSERT INTO other VALUES (2, 2)"),
+    (trigger("other", "BEFORE UPDATE", f"{READ} FOR UPDATE; {POOR}"), "UPDATE other SET n = 2"),
+)
 FORMS = {"probes": False, "extension": True}
 
 
@@ -171,6 +186,19 @@ def test_code_that_reads_an_undecided_row_waits(w):
             xid, answer = impatiently(session, is_native, text)
             check_equal(f"{form}: {text} beside a holder", answer.error, None)
             release(db, xid), release(db, holder)
+
+
+def test_code_does_not_refuse_for_an_undecided_row(w):
+    for form, is_native in FORMS.items():
+        db = database(w, "SELECT", is_native)
+        db.root.sql("ALTER SCHEMA public OWNER TO app")
+        session = db.direct()
+        for text in each_schema(db, REFUSERS):
+            for change in "UPDATE account SET balance = 0 WHERE id = 1", "DELETE FROM account WHERE id = 1":
+                holder = hold(db, change)
+                answer = impatiently(session, is_native, text)[1]
+                check(f"{form}: {text} waits for {change}", is_conflict(answer), vars(answer))
+                undo(db, holder)
 
 
 def test_a_change_that_comes_and_goes_around_a_function(w):
@@ -330,9 +358,13 @@ def test_a_caught_conflict_fails_the_local_transaction(w):
 def test_nowait_ends_the_wait_at_once(w):
     lock = "SELECT FROM account WHERE id = 1 FOR UPDATE NOWAIT"
     for form, is_native in FORMS.items():
-        db = database(w, TABLES + function("f()", lock.replace("SELECT", "PERFORM") + "; RETURN 1"), is_native)
+        schema = function("f()", lock.replace("SELECT", "PERFORM") + "; RETURN 1")
+        schema += function("tries()", "RETURN f(); EXCEPTION WHEN lock_not_available THEN RETURN 0")
+        db = database(w, TABLES + schema, is_native)
         session = db.direct()
         hold(db, "UPDATE account SET balance = 0 WHERE id = 1")
+        if is_native:
+            check_equal("a function that catches it", branch(session, True, "SELECT tries()")[1].error, None)
         for text in (lock, "SELECT f()")[: 1 + is_native]:
             setup = "SET LOCAL treaty.lock_wait = '1h'" + "; SET LOCAL treaty.nowait = on" * (not is_native)
             answer = branch(session, is_native, text, setup=setup)[1]

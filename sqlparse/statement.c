@@ -14,6 +14,8 @@ static const char bulk[] =
 	"Treaty cannot record the rows of a bulk load: use INSERT (pg_dump: --rows-per-insert=1000)";
 static const char call[] =
 	"Treaty cannot see the changes made by a procedure or an anonymous block: run its statements directly";
+static const char expressions[] =
+	"Treaty does not check the expressions of DO: use SELECT instead";
 static const char prepare[] =
 	"Treaty cannot see the changes made by this prepared statement: run the statement directly, or use Treaty's prepare call";
 static const char truncated[] = "TRUNCATE cannot be undone: use DELETE";
@@ -68,7 +70,8 @@ static const struct starter {
 	{ W_LOAD, M, SQL_BULK, bulk },
 	{ W_LOAD, P, SQL_ADMIN, admin },
 	{ W_CALL, P | M, SQL_CALL, call },
-	{ W_DO, P | M, SQL_CALL, call },
+	{ W_DO, P, SQL_CALL, call },
+	{ W_DO, M, SQL_CALL, expressions },
 	{ W_EXECUTE, P | M, SQL_CALL, prepare },
 	{ W_PREPARE, P | M, SQL_CALL, prepare },
 	{ W_LOCK, P, SQL_LOCK_TABLES, NULL },

@@ -703,11 +703,16 @@ int named_keys_collect(const struct work *statement, uint64_t n_locked,
 					       st->kind == SQL_DELETE);
 	/* In autocommit, the branch locks the rows of a conflict clause before the answer. */
 	const bool met_rows =
-		st->kind == SQL_INSERT &&
-		(statement->failed ||
-		 (statement->before.n_rows > 0 && local_is_open(at)) ||
-		 (st->on_conflict == SQL_CONFLICT_IGNORE &&
-		  statement->done.warnings > 0));
+		statement->failed
+			? st->kind == SQL_REPLACE ||
+				  (st->kind == SQL_INSERT &&
+				   (st->n_upserts > 0 ||
+				    statement->class == DB_CONSTRAINT))
+			: st->kind == SQL_INSERT &&
+				  ((statement->before.n_rows > 0 &&
+				    local_is_open(at)) ||
+				   (st->on_conflict == SQL_CONFLICT_IGNORE &&
+				    statement->done.warnings > 0));
 	struct duplicate duplicate;
 	const bool is_duplicate = is_unnamed && statement->failed &&
 				  read_duplicate(&w, &duplicate);

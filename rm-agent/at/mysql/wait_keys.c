@@ -157,7 +157,7 @@ int wait_keys_check_write(struct work *w, uint64_t began_us,
 	if (!at->wait_keys || !keys_must_wait(at, w->tx))
 		return OK;
 	/* Changed rows are checked at the local commit. */
-	rc = named_keys_collect(w, w->failed ? 0 : w->done.changed,
+	rc = named_keys_collect(w, w->ran && !w->failed ? w->done.changed : 0,
 				&is_unnamed);
 	/* The failed statement keeps the duplicated row locked, so no rollback has removed it yet. */
 	if (rc == OK && is_unnamed)

@@ -230,6 +230,43 @@ def a_duplicate_of_an_undecided_row_is_a_conflict(db: Database) -> None:
             check_equal(f"a second click before the local commit, and a {decision}", answer.result().error, expected)
 
 
+def an_error_of_an_undecided_value_is_a_conflict(db: Database) -> None:
+    if db.kind == PG:
+        return
+    db.admin.run(
+        "CREATE TABLE purse (id int PRIMARY KEY, code varchar(9) UNIQUE, plain int, positive int unsigned)",
+        "CREATE TRIGGER covered BEFORE UPDATE ON purse FOR EACH ROW"
+        " IF NEW.plain < 0 THEN SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'insufficient'; END IF",
+        "INSERT INTO purse VALUES (1, 'a', 100, 100), (2, 'b', 20, 20)",
+    )
+    debits = [
+        "UPDATE purse SET positive = positive - 50 WHERE id = {id}",
+        "UPDATE purse SET plain = plain - 50 WHERE id = {id}",
+        "UPDATE purse SET plain = plain - 50 WHERE code = '{code}'",
+        "UPDATE purse SET plain = 50 WHERE id = {id} AND positive - 50 >= 0",
+        "INSERT INTO purse (id) VALUES ({id}) ON DUPLICATE KEY UPDATE positive = positive - 50",
+    ]
+    spend = "UPDATE purse SET plain = 20, positive = 20 WHERE id = 1"
+    for debit in debits:
+        undecided, decided = debit.format(id=1, code="a"), debit.format(id=2, code="b")
+        expected = db.twin.ask(decided).error
+        check(f"the server refuses {decided}", expected)
+        with block(db.waiter):
+            with block(db.holder, spend) as holder, block(db.rival):
+                for is_explicit in False, True:
+                    got = db.rival.transact(undecided, is_explicit)
+                    check(undecided, got.error in CONFLICTS and holder in got.message, got)
+                    check_equal(decided, db.rival.transact(decided, is_explicit).error, expected)
+                answer = waiting(db.waiter, undecided)
+            check_equal("after the rollback", answer.result().error, None)
+            check_equal("one debit", db.admin.run("SELECT plain + positive FROM purse WHERE id = 1"), ["150"])
+    debit = debits[1].format(id=1)
+    with block(db.waiter):
+        with block(db.holder, spend, decision="commit"):
+            answer = waiting(db.waiter, debit)
+        check_equal("after a commit", answer.result(), db.twin.ask(debit))
+
+
 def a_named_lock_lasts_until_the_decision(db: Database) -> None:
     if db.kind == PG:
         with block(db.rival):
@@ -265,6 +302,8 @@ def a_named_lock_lasts_until_the_decision(db: Database) -> None:
             check("which has passed", time.monotonic() - began >= 1)
             got = db.rival.ask("SELECT GET_LOCK(t.n, 0) FROM (SELECT 'a' AS n) t")
             check("a name from a row", got.error in REFUSALS and "a statement of its own" in got.message, got)
+            got = db.rival.ask("DO RELEASE_LOCK('day 7')")
+            check("DO", got.error in REFUSALS and "use SELECT" in got.message, got)
             db.rival.run("SELECT RELEASE_LOCK('day 7'), RELEASE_LOCK('Day 8')")
             check_equal("outside", db.rival.join("").run("SELECT GET_LOCK('Day 7', 0)"), ["0"])
             answer = waiting(db.waiter, take)
@@ -310,6 +349,7 @@ CASES = [
     nowait_fails_as_on_the_server,
     skip_locked_passes_many_held_rows,
     a_duplicate_of_an_undecided_row_is_a_conflict,
+    an_error_of_an_undecided_value_is_a_conflict,
     a_named_lock_lasts_until_the_decision,
     a_lock_in_a_function_or_trigger_is_refused,
 ]

@@ -104,7 +104,7 @@ static const struct sql_case other_cases[] = {
 	  "", "Treaty cannot see the changes made by a procedure or an anonymous block: run its statements directly" },
 	{ M, SQL_CALL, SQL_REFUSE, "",
 	  "DO sleep(1)",
-	  "", "Treaty cannot see the changes made by a procedure or an anonymous block: run its statements directly" },
+	  "", "Treaty does not check the expressions of DO: use SELECT instead" },
 	{ PM, SQL_CALL, SQL_REFUSE, "",
 	  "EXECUTE x",
 	  "", "Treaty cannot see the changes made by this prepared statement: run the statement directly, or use Treaty's prepare call" },

@@ -23,6 +23,8 @@ struct named_key {
 	size_t n_columns;
 	struct buf values; /* of struct value, row after row */
 	size_t n_rows;
+	const struct value_key *
+		foreign; /* if set, the columns are this foreign key's, and .index is 0 */
 };
 
 /* ---- the named values ---- */
@@ -418,7 +420,9 @@ static int add_lock_key(struct work *w, const struct named_key *k,
 				locks[table->n_key + p] = texts[i].data;
 	}
 	buf_init(&key, &w->arena->as_mem);
-	if (rc == OK)
+	if (rc == OK && k->foreign)
+		rc = value_key_put(&key, keys->resource, t, k->foreign, &row);
+	else if (rc == OK)
 		rc = k->index == 0
 			     ? lock_keys_put(&key, keys->resource, table, &row)
 			     : value_key_put(
@@ -427,8 +431,9 @@ static int add_lock_key(struct work *w, const struct named_key *k,
 				       &row);
 	/* Shared, so that the new children of a row are no obstacle. */
 	if (rc == OK)
-		rc = lock_keys_add_in(keys, table->schema, buf_bytes(&key),
-				      true);
+		rc = lock_keys_add_in(
+			keys, k->foreign ? k->foreign->schema : table->schema,
+			buf_bytes(&key), true);
 	return rc == OK ? OK
 			: at_fail(w->at, rc, "making a lock key of %.*s: %s",
 				  SPAN(table->name), err_name(rc));
@@ -469,14 +474,19 @@ static int add_named_key(struct work *w, const struct named_key *k,
 	return rc;
 }
 
-/* The expression that an INSERT's i-th row gives the column; empty if none. */
-static struct sql_span inserted_span(const struct work *w, size_t i,
-				     size_t column)
+static bool has_assignments(const struct sql_statement *st)
+{
+	return st->kind == SQL_UPDATE || st->source == SQL_FROM_SET;
+}
+
+/* The expression that an UPDATE, or an INSERT's i-th row, gives the column; empty if none. */
+static struct sql_span written_span(const struct work *w, size_t i,
+				    size_t column)
 {
 	const struct sql_statement *st = w->st;
 	size_t place = 0;
 
-	if (st->source == SQL_FROM_SET) {
+	if (has_assignments(st)) {
 		for (size_t a = 0; a < st->n_assigns; a++)
 			if (work_find_column(
 				    w, st->assigns[a].columns->name.text) ==
@@ -493,6 +503,77 @@ static struct sql_span inserted_span(const struct work *w, size_t i,
 	    (st->n_columns == 0 && w->target->cat.columns[column].invisible))
 		return (struct sql_span){ 0 };
 	return st->rows[i].values[place].span;
+}
+
+/* Adds each written row that gives all of the key's columns as constants or parameters. */
+static void add_given_rows(const struct work *w, struct equalities *e,
+			   struct named_key *k)
+{
+	const size_t n_rows = has_assignments(w->st) ? 1 : w->st->n_rows;
+
+	for (size_t i = 0; i < n_rows; i++) {
+		struct value row[KEY_PARTS_MAX];
+		struct equality given = { 0 };
+		size_t c = 0;
+
+		while (c < k->n_columns && c < KEY_PARTS_MAX &&
+		       equalities_read_value(
+			       e, written_span(w, i, k->columns[c]), &given))
+			row[c++] = given_value(w, &given);
+		if (c == k->n_columns)
+			add_named_row(k, row);
+	}
+}
+
+/* ---- foreign keys ---- */
+
+#define ER_ROW_IS_REFERENCED   1217
+#define ER_ROW_IS_REFERENCED_2 1451
+#define ER_NO_REFERENCED_ROW   1216
+#define ER_NO_REFERENCED_ROW_2 1452
+
+/* The referenced values of the rows that a DELETE has met. Exclusive, because children share them. */
+static int add_referenced_keys(const struct work *statement,
+			       struct lock_keys *keys)
+{
+	const struct image *rows = &statement->before;
+	int rc = value_keys_load(statement->target);
+
+	for (size_t i = 0; rc == OK && i < rows->n_rows; i++)
+		rc = value_keys_add(keys, statement->target, &rows->rows[i],
+				    NULL, ROLE_OWNS);
+	return rc == OK ? OK
+			: at_fail(statement->at, rc,
+				  "making a lock key of %.*s: %s",
+				  SPAN(statement->target->name), err_name(rc));
+}
+
+/* The values that the statement gives to foreign keys. Their parents' writers hold them. */
+static int add_parent_keys(struct work *w, struct equalities *e,
+			   struct lock_keys *keys)
+{
+	int rc = load_keyed_target(w, &w->st->target);
+
+	if (rc == OK && w->target && value_keys_load(w->target) != OK)
+		return at_no_memory(w->at);
+	for (size_t i = 0; rc == OK && w->target && i < w->target->n_values;
+	     i++) {
+		const struct value_key *v = &w->target->values[i];
+		size_t columns[KEY_PARTS_MAX];
+		struct named_key k = { .columns = columns,
+				       .n_columns = v->n,
+				       .foreign = v };
+
+		if (v->role != ROLE_REFERS || v->n == 0 || v->n > KEY_PARTS_MAX)
+			continue;
+		for (size_t c = 0; c < v->n; c++)
+			columns[c] = v->parts[c].column;
+		buf_init(&k.values, &w->arena->as_mem);
+		add_given_rows(w, e, &k);
+		rc = e->error == OK ? add_named_key(w, &k, keys)
+				    : at_no_memory(w->at);
+	}
+	return rc;
 }
 
 /* ---- duplicates ---- */
@@ -664,19 +745,7 @@ static int add_written_keys(struct work *w, struct equalities *e,
 		struct named_key k;
 
 		named_key_init(&k, w, u);
-		for (size_t i = 0; i < n_rows; i++) {
-			struct value row[KEY_PARTS_MAX];
-			struct equality given = { 0 };
-			size_t c = 0;
-
-			while (c < k.n_columns && c < KEY_PARTS_MAX &&
-			       equalities_read_value(
-				       e, inserted_span(w, i, k.columns[c]),
-				       &given))
-				row[c++] = given_value(w, &given);
-			if (c == k.n_columns)
-				add_named_row(&k, row);
-		}
+		add_given_rows(w, e, &k);
 		if (d &&
 		    (n_rows == 0 || k.n_rows < n_rows ||
 		     w->st->n_upserts > 0) &&
@@ -713,6 +782,7 @@ int named_keys_collect(const struct work *statement, uint64_t n_locked,
 				    local_is_open(at)) ||
 				   (st->on_conflict == SQL_CONFLICT_IGNORE &&
 				    statement->done.warnings > 0));
+	const int error = statement->failed ? db_error(at->db)->native : 0;
 	struct duplicate duplicate;
 	const bool is_duplicate = is_unnamed && statement->failed &&
 				  read_duplicate(&w, &duplicate);
@@ -727,6 +797,13 @@ int named_keys_collect(const struct work *statement, uint64_t n_locked,
 		n_locked = 0;
 	equalities_init(&e, st, &at->scripts.options, w.arena);
 	rc = local_lock_keys(at, w.arena, &keys) == OK ? OK : at_no_memory(at);
+	/* First, because a lookup may replace the statement's target. */
+	if (rc == OK && st->kind == SQL_DELETE &&
+	    (error == ER_ROW_IS_REFERENCED || error == ER_ROW_IS_REFERENCED_2))
+		rc = add_referenced_keys(statement, &keys);
+	if (rc == OK &&
+	    (error == ER_NO_REFERENCED_ROW || error == ER_NO_REFERENCED_ROW_2))
+		rc = add_parent_keys(&w, &e, &keys);
 	if (rc == OK && (met_rows || is_duplicate))
 		rc = add_written_keys(&w, &e, is_duplicate ? &duplicate : NULL,
 				      &keys, is_unnamed);

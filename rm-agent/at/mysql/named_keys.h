@@ -20,6 +20,7 @@ MUST_CHECK int named_keys_detect(struct treaty_at *at,
  *
  * A write that has failed for a duplicate key also names the value that the error shows.
  * *is_unnamed, which is NULL for a read, is set if neither of them tells that value.
+ * One that has broken a foreign key also names the referenced values; a DELETE's are exclusive.
  */
 MUST_CHECK int named_keys_collect(const struct work *statement,
 				  uint64_t n_locked, bool *is_unnamed);

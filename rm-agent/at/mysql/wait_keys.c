@@ -170,7 +170,9 @@ int wait_keys_check_write(struct work *w, uint64_t began_us,
 	/* In autocommit the caller gives the rows back first, and then waits. */
 	rc = await_keys(&wait, local_is_open(at) ? wait_limit_ms(at, true) : 0,
 			conflict);
-	if (rc != OK)
+	/* Exclusive keys get no time of a rollback, and need none: the failed DELETE keeps its row
+	 * and the child in its way locked. */
+	if (rc != OK || at->local.n_shared < at->local.n_keys)
 		return rc;
 	return undo_precedes(&wait, began_us, had_begun) ? OK : fail_undone(w);
 }

@@ -267,6 +267,43 @@ def an_error_of_an_undecided_value_is_a_conflict(db: Database) -> None:
         check_equal("after a commit", answer.result(), db.twin.ask(debit))
 
 
+def a_foreign_key_waits_for_the_other_table(db: Database) -> None:
+    if db.kind == PG:
+        return
+    db.admin.run(
+        "CREATE TABLE shop (id int PRIMARY KEY, code varchar(9) UNIQUE, a int, b date, UNIQUE (b, a))",
+        "CREATE TABLE sale (id int PRIMARY KEY, shop int, code varchar(9), a int, b date,"
+        " FOREIGN KEY (shop) REFERENCES shop (id), FOREIGN KEY (code) REFERENCES shop (code),"
+        " FOREIGN KEY (b, a) REFERENCES shop (b, a))",
+        "INSERT INTO shop VALUES (1, 'x', 5, '2027-01-02'), (2, 'y', NULL, NULL)",
+        "INSERT INTO sale (id, shop) VALUES (1, 2)",
+    )
+    delete = "DELETE FROM shop WHERE id = 1"
+    children = [
+        "INSERT INTO sale (id, shop) VALUES (2, 1)",
+        "INSERT INTO sale (id, code) VALUES (2, 'X')",
+        "INSERT INTO sale (id, a, b) VALUES (2, 5, '2027-1-2')",
+        "UPDATE sale SET shop = 1 WHERE id = 1",
+    ]
+    decided = [
+        "INSERT INTO sale VALUES (3, 7, NULL, NULL, NULL)",
+        "INSERT INTO sale VALUES (3, NULL, 'z', 5, '2027-01-03')",
+        "DELETE FROM shop WHERE code = 'w'",
+    ]
+    db.admin.run("INSERT INTO shop (id, code) VALUES (3, 'w')", "INSERT INTO sale (id, shop) VALUES (9, 3)")
+    for child in children:
+        for first, second in (delete, child), (child, delete):
+            with block(db.waiter):
+                with block(db.holder, first) as holder, block(db.rival):
+                    for is_explicit in False, True:
+                        got = db.rival.transact(second, is_explicit)
+                        check(f"{second} after {first}", got.error in CONFLICTS and holder in got.message, got)
+                        for text in decided:
+                            check_equal(text, db.rival.transact(text, is_explicit), db.twin.ask(text))
+                    answer = waiting(db.waiter, second)
+                check_equal(f"{second} after the rollback", answer.result().error, None)
+
+
 def a_named_lock_lasts_until_the_decision(db: Database) -> None:
     if db.kind == PG:
         with block(db.rival):
@@ -350,6 +387,7 @@ CASES = [
     skip_locked_passes_many_held_rows,
     a_duplicate_of_an_undecided_row_is_a_conflict,
     an_error_of_an_undecided_value_is_a_conflict,
+    a_foreign_key_waits_for_the_other_table,
     a_named_lock_lasts_until_the_decision,
     a_lock_in_a_function_or_trigger_is_refused,
 ]

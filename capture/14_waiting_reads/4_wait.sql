@@ -273,8 +273,8 @@ BEGIN
   ignored := treaty_at.check_read_time(
     pg_catalog.to_timestamp(pg_catalog.current_setting('treaty.seen_at')::float8));
   ignored := pg_catalog.set_config('treaty.plans', '', true)
-          || pg_catalog.set_config('treaty.seen', '', true)
-          || CASE WHEN treaty_at.has_routines() THEN treaty_at.renew_since() END;
+          || pg_catalog.set_config('treaty.seen', '', true);
+  ignored := CASE WHEN treaty_at.has_routines() THEN treaty_at.renew_since() END;
 END $$;
 
 -- Whether a statement with this plan can run again without a trace of its first run.

@@ -197,7 +197,7 @@ BEGIN
       || pg_catalog.left(pg_catalog.encode(pg_catalog.sha256(pg_catalog.textsend(query || types::text)), 'hex'), 32),
     'query', query, 'statement', statement, 'surroundings', treaty_at.surroundings(),
     'epoch', epoch, 'searches', treaty_at.compile_lock_searches(plan, names),
-    'uses', treaty_at.uses_of_plan(plan));
+    'uses', CASE WHEN treaty_at.may_have_uses(plan::text) THEN treaty_at.uses_of_plan(plan) END);
   RAISE 'compiled'; -- only a rollback releases the plan's locks
 EXCEPTION WHEN OTHERS THEN
   -- Also a busy table, row-level security, or the statement's own error, which the four steps report.

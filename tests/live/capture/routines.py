@@ -225,6 +225,14 @@ def test_a_change_that_comes_and_goes_around_a_function(w):
             session.sql("ROLLBACK")
 
 
+def test_a_database_without_routines_keeps_its_short_probes(w):
+    db = database(w, TABLES, is_native=False)
+    session, read, write = db.direct(), "SELECT n FROM other", "UPDATE other SET n = 2"
+    join(session, is_hooked=False)
+    run(session, steps(session, False, write))
+    check_equal("a read after a write", session.sql(call("after_text", compile_text(session, read), [])), "clear")
+
+
 ADVISORY = "PERFORM pg_advisory_xact_lock(k); RETURN 1"
 # A schema, and a statement that locks what the number stands for.
 LOCKERS = (

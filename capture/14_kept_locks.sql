@@ -1,4 +1,4 @@
--- Keeps the rows of a locking read locked until the decision. README.md has the stored form.
+-- Keeps a locking read's row locks, and advisory locks, until the decision. README.md has the stored form.
 --
 -- No trigger fires for a row lock, and SQL cannot list a transaction's row locks. So the statement's
 -- plan gives a query for the rows that it may have locked (14_lock_searches.sql), and has_lock() tests each.

@@ -19,7 +19,8 @@ static bool has_plan(struct bytes text)
 		 glance_contains(text, "TABLE")));
 }
 
-bool probe_runs_code(struct bytes text)
+/* A CALL or a DO, in whose text capture finds the tables. */
+static bool runs_code(struct bytes text)
 {
 	static const char *const verbs[] = { "CALL", "DO", NULL };
 
@@ -29,7 +30,7 @@ bool probe_runs_code(struct bytes text)
 bool probe_is_needed(struct bytes text)
 {
 	text = glance_skip(DIALECT_POSTGRES, text);
-	return has_plan(text) || probe_runs_code(text) ||
+	return has_plan(text) || runs_code(text) ||
 	       bytes_starts_nocase(text, "CREATE") ||
 	       (bytes_starts_nocase(text, "COPY") &&
 		glance_mentions(text, BYTES("TO")));
@@ -67,7 +68,7 @@ static bool is_true(const struct db_result *r)
 int probe_before(struct treaty_at *at, struct at_run *run, struct bytes text,
 		 bool *due)
 {
-	const bool is_code = probe_runs_code(text);
+	const bool is_code = runs_code(text);
 	struct value plan = is_code ? (struct value){ VALUE_TEXT, text }
 				    : (struct value){ .type = VALUE_NULL };
 	const struct db_stmt wait = {

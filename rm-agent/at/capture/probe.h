@@ -15,9 +15,6 @@
 #define PROBE_AFTER_OR_REPEAT                                                  \
 	BYTES("SELECT treaty_at.after_read_or_repeat()::pg_catalog.text")
 
-/* Whether the statement is a CALL or a DO, in whose text capture finds the tables. */
-bool probe_runs_code(struct bytes text);
-
 /* Whether one statement may scan a table. It errs towards yes. */
 bool probe_is_needed(struct bytes text);
 

@@ -702,23 +702,18 @@ static bool looks_like_a_read(const struct sql_statement *st)
 	return st->kind == SQL_READ;
 }
 
-/* A CALL or DO counts only `with_code`. */
-static bool scans_tables(const struct sql_script *script, bool with_code)
+static bool scans_tables(const struct sql_script *script)
 {
-	for (size_t i = 0; i < script->n_statements; i++) {
-		const struct bytes text =
-			sql_text(script, script->statements[i].span);
-
-		if (probe_is_needed(text) &&
-		    (with_code || !probe_runs_code(text)))
+	for (size_t i = 0; i < script->n_statements; i++)
+		if (probe_is_needed(
+			    sql_text(script, script->statements[i].span)))
 			return true;
-	}
 	return false;
 }
 
 bool capture_may_probe(struct treaty_at *at, const struct sql_script *script)
 {
-	return scans_tables(script, true) && may_probe(at);
+	return scans_tables(script) && may_probe(at);
 }
 
 /* Until the first write is announced, the engine asks after each likely one. It also holds
@@ -749,7 +744,7 @@ bool capture_may_pass(struct treaty_at *at, const struct sql_script *script,
 	if (passes && tx &&
 	    (is_joined(at, tx) ? sends_probes(&l->capture)
 			       : !at_once && may_probe(at)))
-		passes = !scans_tables(script, true);
+		passes = !scans_tables(script);
 	return at_once ? passes && is_joined(at, tx)
 		       : copies || (passes && local_is_open(at));
 }
@@ -772,8 +767,7 @@ int capture_admit(struct treaty_at *at, const struct sql_script *script)
 		rc = enter(at, tx);
 	if (rc == OK)
 		rc = join_now(at, tx);
-	if (rc == OK && tx && sends_probes(&l->capture) &&
-	    scans_tables(script, false))
+	if (rc == OK && tx && sends_probes(&l->capture) && scans_tables(script))
 		rc = probe_refuse_stream(at);
 	if (rc == OK && tx && !l->capture.hooked &&
 	    keeps_locks_of(at, script->text))

@@ -184,6 +184,11 @@ def test_code_waits_without_the_hook(w: Any) -> None:
                 check(text, running.result().state in (None, *["40001"] * bool(before)), running.result().error)
                 run(client, *["ROLLBACK"] * bool(before))
                 w.finish(xid, "rollback")
+        # The proxy cannot probe between the statements of a text that it streams.
+        session = s.db.joined(xid := w.begin())
+        session.fails("CALL test(); COPY item FROM STDIN", "0A000", "refused")
+        session.close()
+        w.finish(xid, "rollback")
 
 
 def test_a_plain_read_is_repeated_without_the_hook(w: Any) -> None:

@@ -499,26 +499,61 @@ static bool is_locked(const struct parser *p, const struct sql_statement *st,
 	return false;
 }
 
+/* The locking subquery that is this table of the outermost SELECT, or NULL. */
+static struct sql_statement *find_derived_locker(const struct parser *p,
+						 const struct sql_statement *st,
+						 const struct sql_table *t)
+{
+	if (st != p->st || p->with_write != SQL_UNKNOWN)
+		return NULL;
+	for (size_t i = 0; i < st->n_lockers; i++)
+		if (st->lockers[i].bracket_at == t->span.at)
+			return &st->lockers[i];
+	return NULL;
+}
+
+/* Whether the statement's clause locks no more of the derived table than its own does. */
+static bool repeats_lock(const struct parser *p, const struct sql_statement *st,
+			 const struct sql_statement *derived)
+{
+	const struct sql_lock *outer = st->locks, *own = derived->locks;
+
+	return st->n_locks == 1 && derived->n_locks == 1 &&
+	       derived->n_locked > 0 && !p->other_with &&
+	       (own->n_of == 0 || derived->one_table) &&
+	       own->strength >= outer->strength && own->wait == outer->wait;
+}
+
 /* Leave the locked ones of the tables behind FROM; none if a sub-query is one
  * of them, where rows of other tables are locked. PostgreSQL's FOR UPDATE does
- * not reach into WITH. */
+ * not reach into WITH. A clause that only repeats those of derived tables is dropped. */
 void find_locked(const struct parser *p, struct sql_statement *st)
 {
+	bool repeats = false;
 	size_t n = 0;
 
 	for (size_t i = 0; i < st->n_locked; i++) {
 		const struct sql_table *t = &st->locked[i];
+		struct sql_statement *locker = find_derived_locker(p, st, t);
 
+		if (locker &&
+		    (st->n_locks == 0 ||
+		     (is_locked(p, st, t) && repeats_lock(p, st, locker)))) {
+			locker->derived = repeats = true;
+			continue;
+		}
 		if (!is_locked(p, st, t) ||
 		    (p->dialect == SQL_POSTGRES && is_cte(p, t)))
 			continue;
 		if (t->name.text.len == 0 || is_cte(p, t)) {
-			n = 0;
-			break;
+			st->n_locked = 0;
+			return;
 		}
 		st->locked[n++] = *t;
 	}
 	st->n_locked = n;
+	if (n == 0 && repeats)
+		st->n_locks = 0;
 }
 
 /* `from` is the subquery's first token. */
@@ -535,6 +570,9 @@ static bool add_locker(struct parser *p, struct sql_statement *query,
 	query->span = span_of(p, from, p->pos);
 	query->with = p->own_with;
 	query->in_exists = from >= 2 && p->tokens[from - 2].word == W_EXISTS;
+	if (from >= 2 && p->tokens[from - 1].kind == T_LEFT &&
+	    p->tokens[from - 2].word != W_LATERAL)
+		query->bracket_at = p->tokens[from - 1].at;
 	st->lockers = items;
 	items[st->n_lockers++] = *query;
 	return true;

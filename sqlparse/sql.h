@@ -442,7 +442,11 @@ struct sql_statement {
 	 * queries that it can see. */
 	struct sql_statement *lockers;
 	size_t n_lockers;
-	bool in_exists; /* of such a subquery */
+	bool in_exists;    /* of such a subquery */
+	size_t bracket_at; /* the offset of its bracket; 0 behind LATERAL */
+	/* It is a derived table of the outermost SELECT, which has no locking clause, or one
+	 * that repeats the subquery's. Such a table is not among that SELECT's .locked. */
+	bool derived;
 	/* One table, no join, DISTINCT, aggregate, GROUP BY, HAVING, WINDOW or
 	 * set operation: each result row is one row of the target. */
 	bool one_table;

@@ -99,6 +99,14 @@ static void put_condition_without(struct buf *sql, struct sql_binds *binds,
 	put_clause(sql, binds, w, " ", rest);
 }
 
+/* The statement will read current rows too; see snapshot_guard(). */
+static void avoid_early_snapshot(struct treaty_at *at, struct buf *sql)
+{
+	if (BACKEND(at, watches, at) == WATCH_READS && buf_error(sql) == OK &&
+	    subqueries_lock(sql, &at->scripts.options) != OK)
+		sql->error = E_NOMEM;
+}
+
 int key_query_run(struct work *w, const struct sql_statement *locker,
 		  struct locked_table *tables, size_t n)
 {
@@ -137,10 +145,7 @@ int key_query_run(struct work *w, const struct sql_statement *locker,
 		buf_printf(&sql, " LIMIT %llu",
 			   too_many + 1); /* one may be NULL */
 	}
-	/* The statement will read current rows too; see snapshot_guard(). */
-	if (BACKEND(at, watches, at) == WATCH_READS && buf_error(&sql) == OK &&
-	    subqueries_lock(&sql, &at->scripts.options) != OK)
-		sql.error = E_NOMEM;
+	avoid_early_snapshot(at, &sql);
 	rc = inserted_bind(w, &sql, &binds, &stmt);
 	if (rc != OK)
 		return rc;
@@ -161,12 +166,12 @@ int key_query_run(struct work *w, const struct sql_statement *locker,
 	return key_column_read(w, &r, tables, n);
 }
 
-int key_query_next(struct work *w, struct bytes condition, size_t limit,
-		   bool locks, struct locked_table *tables, size_t n)
+int key_query_next(struct work *w, const struct sql_statement *st,
+		   struct bytes condition, size_t limit, bool locks,
+		   struct locked_table *tables, size_t n)
 {
 	const unsigned harmless =
 		SQL_QUERIES | SQL_READS_TIMESTAMP | SQL_READS_VARIABLE;
-	const struct sql_statement *st = w->st;
 	struct db_stmt stmt = { 0 };
 	struct sql_binds binds;
 	struct db_result r;
@@ -194,10 +199,17 @@ int key_query_next(struct work *w, struct bytes condition, size_t limit,
 	buf_printf(&sql, " WHERE %.*s", SPAN(condition));
 	put_clause(&sql, &binds, w, " AND (", st->where.span);
 	buf_put_text(&sql, st->where.span.len ? ")" : "");
-	put_clause(&sql, &binds, w, " ORDER BY ", st->order_by.span);
-	buf_printf(&sql, " LIMIT %zu", limit);
+	if (limit > 0) {
+		put_clause(&sql, &binds, w, " ORDER BY ", st->order_by.span);
+		buf_printf(&sql, " LIMIT %zu", limit);
+	} else {
+		put_clause(&sql, &binds, w, " ", st->tail);
+		put_clause(&sql, &binds, w, " ", st->late_tail);
+	}
 	for (size_t i = 0; locks && i < st->n_locks; i++)
 		put_clause(&sql, &binds, w, " ", st->locks[i].span);
+	if (limit == 0)
+		avoid_early_snapshot(w->at, &sql);
 	rc = inserted_bind(w, &sql, &binds, &stmt);
 	if (rc != OK)
 		return rc;

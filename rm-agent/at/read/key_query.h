@@ -21,11 +21,11 @@ MUST_CHECK int key_query_check(struct work *w,
 MUST_CHECK int key_query_run(struct work *w, const struct sql_statement *locker,
 			     struct locked_table *tables, size_t n);
 
-/* Reads the keys of up to `limit` rows that w->st would reach under one more condition, in its
- * order. With `locks` it has the statement's locking clauses. E_UNSUPPORTED, which sets no error:
- * the statement's clauses cannot be evaluated apart from it. Other codes as key_query_run(). */
-MUST_CHECK int key_query_next(struct work *w, struct bytes condition,
-			      size_t limit, bool locks,
+/* Reads the keys of up to `limit` rows (0: its own LIMIT) that the query `st` would reach under one
+ * more condition, in its order. With `locks` it has the query's locking clauses. E_UNSUPPORTED,
+ * which sets no error: the query's clauses cannot be evaluated apart from it. Other codes as key_query_run(). */
+MUST_CHECK int key_query_next(struct work *w, const struct sql_statement *st,
+			      struct bytes condition, size_t limit, bool locks,
 			      struct locked_table *tables, size_t n);
 
 #endif

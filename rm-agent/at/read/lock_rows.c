@@ -309,8 +309,8 @@ static int look_ahead(struct work *w, struct locked_table *tables, size_t n,
 	rc = confined ? at_savepoint(at, "treaty_keys") : OK;
 	if (rc != OK)
 		return rc;
-	rc = key_query_next(w, buf_bytes(&skipped->condition), limit, locks,
-			    tables, n);
+	rc = key_query_next(w, w->st, buf_bytes(&skipped->condition), limit,
+			    locks, tables, n);
 	if (rc == E_INVALID || rc == E_UNSUPPORTED) {
 		at_error_clear(at);
 		n = 0;
@@ -417,6 +417,13 @@ static int open_tables(struct work *w, const struct sql_statement *st,
 
 /* ---- the statement with a key column ---- */
 
+static int run_without_keys(struct work *w)
+{
+	const bool is_pinned = !bytes_equal(w->script->text, w->run->sql);
+
+	return work_run(w, is_pinned ? w->script->text : BYTES(""), false);
+}
+
 /* Copies the statement's text from *at up to `end`. */
 static void put_up_to(struct buf *out, const struct work *w, size_t *at,
 		      size_t end)
@@ -429,12 +436,24 @@ static void put_up_to(struct buf *out, const struct work *w, size_t *at,
 	*at = end;
 }
 
+/* Copies the text up to the end of a query's WHERE, which gets one more condition. */
+static void put_narrowed(struct buf *out, const struct work *w, size_t *at,
+			 struct sql_span from, struct sql_span where,
+			 struct bytes condition)
+{
+	put_up_to(out, w, at, where.len ? where.at : from.at + from.len);
+	buf_put_text(out, where.len ? " " : " WHERE ");
+	buf_put(out, condition);
+	buf_put_text(out, where.len ? " AND (" : " ");
+	put_up_to(out, w, at, *at + where.len);
+	buf_put_text(out, where.len ? ")" : "");
+}
+
 static void put_keyed_text(struct buf *out, const struct work *w,
 			   const struct locked_table *tables, size_t n,
 			   struct bytes skipped)
 {
 	const struct sql_statement *st = w->st;
-	const struct sql_span where = st->where.span;
 	const struct sql_span from =
 		st->table_word.len ? st->target.span : st->from.span;
 	size_t at = 0;
@@ -454,15 +473,8 @@ static void put_keyed_text(struct buf *out, const struct work *w,
 		put_up_to(out, w, &at, st->into_end);
 		buf_put_text(out, ", @" KEY_COLUMN_NAME " ");
 	}
-	if (skipped.len) {
-		put_up_to(out, w, &at,
-			  where.len ? where.at : from.at + from.len);
-		buf_put_text(out, where.len ? " " : " WHERE ");
-		buf_put(out, skipped);
-		buf_put_text(out, where.len ? " AND (" : " ");
-		put_up_to(out, w, &at, at + where.len);
-		buf_put_text(out, where.len ? ")" : "");
-	}
+	if (skipped.len)
+		put_narrowed(out, w, &at, from, st->where.span, skipped);
 	if (st->into_end > from.at) {
 		put_up_to(out, w, &at, st->into_end);
 		buf_put_text(out, ", @" KEY_COLUMN_NAME " ");
@@ -556,7 +568,7 @@ static int run_keyed(struct work *w, struct agent_conflict *c, bool *may_wait)
 		int rc = open_tables(w, w->st, tables, &n);
 
 		if (rc != OK || n == 0)
-			return rc == OK ? work_run(w, BYTES(""), false) : rc;
+			return rc == OK ? run_without_keys(w) : rc;
 		rc = run_keyed_once(w, tables, n,
 				    buf_bytes(&skipped.condition));
 		if (rc == OK && look_after.sql.len)
@@ -669,13 +681,13 @@ static int run_between_key_queries(struct work *w, struct agent_conflict *c)
 	if (invalid)
 		rc = run_for_own_error(w);
 	if (rc == OK)
-		rc = work_run(w, BYTES(""), false);
+		rc = run_without_keys(w);
 	for (size_t i = 0; rc == OK && !at_has_gap_locks(w->at) && i < n; i++)
 		rc = check_locker(w, &lockers[i], c, &invalid);
-	return replay_end(w, rc);
+	return rc;
 }
 
-/* OK also if no key query can tell the subquery's rows. */
+/* OK also if no key query can tell the subquery's rows, unless it is a derived table. */
 static int check_if_possible(struct work *w, const struct sql_statement *locker,
 			     struct agent_conflict *c)
 {
@@ -685,7 +697,7 @@ static int check_if_possible(struct work *w, const struct sql_statement *locker,
 	unsigned traits = 0;
 	int rc = key_query_check(w, locker, &traits);
 
-	if (rc == E_UNSUPPORTED) {
+	if (rc == E_UNSUPPORTED && !locker->derived) {
 		at_error_clear(at);
 		return OK;
 	}
@@ -698,7 +710,7 @@ static int check_if_possible(struct work *w, const struct sql_statement *locker,
 	if (rc != OK)
 		return rc;
 	rc = check_locker(w, locker, c, &invalid);
-	if (rc != OK && rc != E_UNSUPPORTED && !invalid)
+	if (rc != OK && (locker->derived || (rc != E_UNSUPPORTED && !invalid)))
 		return rc;
 	at_error_clear(at);
 	rc = confined && rc != OK ? db_rollback_to(at->db, "treaty_keys") : OK;
@@ -736,6 +748,94 @@ int lock_rows_check_subqueries(const struct work *w, struct agent_conflict *c)
 	return rc;
 }
 
+/* ---- a derived table with LIMIT ---- */
+
+static bool can_be_pinned(const struct sql_statement *locker)
+{
+	return locker->derived && locker->one_table && locker->n_locked == 1 &&
+	       locker->limit.span.len && !locker->offset.span.len &&
+	       !locker->parenthesized && !locker->table_word.len;
+}
+
+/* Locks the rows that the LIMIT chooses, and gives a condition that only they meet. It stays empty
+ * if no key query can choose them. */
+static int choose_limited_rows(struct work *w,
+			       const struct sql_statement *locker,
+			       struct buf *pin)
+{
+	struct sql_statement unlimited = *locker;
+	struct locked_table table;
+	unsigned traits = work_traits(w, locker->order_by.span);
+	size_t n = 0;
+	int rc;
+
+	unlimited.limit.span.len = 0;
+	rc = key_query_check(w, &unlimited, &traits);
+	if (rc == OK && (traits & SQL_READS_TIMESTAMP))
+		rc = replay_stop_clock(w);
+	if (rc == OK)
+		rc = open_tables(w, locker, &table, &n);
+	if (rc != OK || n == 0)
+		return rc;
+	rc = key_query_next(w, locker, BYTES("1 = 1"), 0, true, &table, 1);
+	if (rc == OK)
+		image_sql_pin(pin, &table.rows, table.target, table.qualifier);
+	else if (w->at->error.class == DB_SYNTAX)
+		return run_for_own_error(w);
+	return rc == E_UNSUPPORTED && w->at->error.shown.code == OK ? OK : rc;
+}
+
+/* Another run could break a tie in another way. So the statement is restricted to the chosen rows,
+ * and their WHERE then tells them without the LIMIT. *out is NULL if nothing is pinned. */
+static int pin_derived_tables(struct work *w, struct sql_script **out)
+{
+	const struct sql_statement *st = w->st;
+	bool *pinned = NULL;
+	struct buf text;
+	size_t at = 0;
+	int rc = OK;
+
+	*out = NULL;
+	buf_init(&text, &w->arena->as_mem);
+	for (size_t i = 0; rc == OK && i < st->n_lockers; i++) {
+		const struct sql_statement *locker = &st->lockers[i];
+		struct buf pin;
+
+		if (!can_be_pinned(locker))
+			continue;
+		buf_init(&pin, &w->arena->as_mem);
+		rc = choose_limited_rows(w, locker, &pin);
+		if (rc != OK || (pin.len == 0 && buf_error(&pin) == OK))
+			continue;
+		pinned = pinned ? pinned
+				: arena_array(w->arena, st->n_lockers,
+					      sizeof *pinned);
+		if (!pinned || buf_error(&pin) != OK)
+			return at_no_memory(w->at);
+		pinned[i] = true;
+		put_narrowed(&text, w, &at, locker->from.span,
+			     locker->where.span, buf_bytes(&pin));
+	}
+	if (rc != OK || !pinned)
+		return rc;
+	put_up_to(&text, w, &at, w->script->text.len);
+	if (buf_error(&text) != OK ||
+	    sql_parse(w->at->mem, w->script->dialect, &w->at->scripts.options,
+		      buf_bytes(&text), out) != OK)
+		return at_no_memory(w->at);
+	if ((*out)->statements->verdict != SQL_PROTECT)
+		return at_fail(
+			w->at, E_UNSUPPORTED,
+			"refused: the LIMIT of a locking derived table chooses too many rows; lock them in a separate SELECT");
+	REQUIRE((*out)->statements->n_lockers == st->n_lockers);
+	for (size_t i = 0; i < st->n_lockers; i++)
+		if (pinned[i])
+			(*out)->statements->lockers[i].limit.span.len = 0;
+	return OK;
+}
+
+/* ---- the whole statement ---- */
+
 static int refuse_unknown_tables(struct work *w)
 {
 	size_t n;
@@ -755,8 +855,28 @@ static int refuse_unknown_tables(struct work *w)
 	return OK;
 }
 
+static int run_and_check(struct work *w, struct agent_conflict *c,
+			 bool *may_wait)
+{
+	int rc = w->st->n_locks > 0 ? lock_rows_check_subqueries(w, c) : OK;
+
+	if (rc != OK)
+		return rc;
+	if (w->st->grouped || w->st->n_locks == 0)
+		rc = run_between_key_queries(w, c);
+	else if (has_constant_condition(w->st))
+		rc = run_after_key_query(w, c, may_wait);
+	else
+		rc = run_keyed(w, c, may_wait);
+	return rc == OK && w->st->n_locks > 0 ? lock_rows_check_subqueries(w, c)
+					      : rc;
+}
+
 int lock_rows_run(struct work *w, struct agent_conflict *c, bool *may_wait)
 {
+	const struct sql_script *script = w->script;
+	const struct sql_statement *st = w->st;
+	struct sql_script *pinned;
 	int rc = refuse_unknown_tables(w), undone;
 
 	*may_wait = !lock_rows_nowait(w->st);
@@ -767,18 +887,19 @@ int lock_rows_run(struct work *w, struct agent_conflict *c, bool *may_wait)
 	}
 	if (rc == OK)
 		rc = effects_copy_variables(w, false);
-	if (rc == OK && w->st->n_locks > 0)
-		rc = lock_rows_check_subqueries(w, c);
 	if (rc != OK)
 		return rc;
-	if (w->st->grouped || w->st->n_locks == 0)
-		rc = run_between_key_queries(w, c);
-	else if (has_constant_condition(w->st))
-		rc = run_after_key_query(w, c, may_wait);
-	else
-		rc = run_keyed(w, c, may_wait);
-	if (rc == OK && w->st->n_locks > 0)
-		rc = lock_rows_check_subqueries(w, c);
+	rc = pin_derived_tables(w, &pinned);
+	if (rc == OK && pinned) {
+		w->script = pinned;
+		w->st = pinned->statements;
+	}
+	if (rc == OK)
+		rc = run_and_check(w, c, may_wait);
+	w->script = script;
+	w->st = st;
+	sql_script_free(pinned);
+	rc = replay_end(w, rc);
 	if (rc == OK || !w->ran || w->failed)
 		return rc;
 	if (c->holder[0])

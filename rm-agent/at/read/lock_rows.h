@@ -14,6 +14,7 @@
  *    first and the statement follows unchanged, so that it stays prepared.
  *  - Grouped rows and those of subqueries are checked by read/key_query.h: before the
  *    statement, and without gap locks also after it.
+ *  - A derived table with LIMIT is first restricted to the rows that a key query has chosen.
  *  - The checked rows become kept locks (session/kept_locks.h).
  *  - SKIP LOCKED runs again without the rows that other global transactions hold. Once it
  *    has met several, a query for the next rows' keys finds the others in bulk.

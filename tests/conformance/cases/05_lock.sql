@@ -142,11 +142,30 @@ SELECT count(*) FROM (SELECT * FROM account FOR UPDATE) x
 -- on: postgresql mariadb
 -- expect: protected, select for update
 WITH o AS (SELECT acc FROM other), account AS (SELECT name FROM account WHERE id IN (SELECT acc FROM o) FOR UPDATE) SELECT * FROM account ORDER BY 1
--- case: locked in a subquery with LIMIT
+-- case: locked in a derived table with LIMIT
+-- on: postgresql mariadb
+-- expect: protected, select for update
+SELECT * FROM (SELECT * FROM account ORDER BY id DESC LIMIT 1 FOR UPDATE) x
+-- case: locked in a derived table with LIMIT, and again beside a join
+-- on: postgresql mariadb
+-- expect: protected, select for update
+SELECT x.id, o.acc FROM (SELECT id FROM account WHERE id > 0 ORDER BY id LIMIT 2 FOR UPDATE) x JOIN other o ON o.acc = x.id ORDER BY 1, 2 FOR UPDATE
+-- case: locked in a derived table with parameters
+-- on: mariadb
+-- expect: protected, select for update
+-- param: int 0
+-- param: int 2
+-- param: int 1
+SELECT x.id, o.acc FROM (SELECT id FROM account WHERE id > ? ORDER BY id LIMIT ? FOR UPDATE) x LEFT JOIN other o ON o.acc = x.id AND o.acc > ? ORDER BY 1, 2 FOR UPDATE
+-- case: locked in a derived table, and again in its count
+-- on: mariadb
+-- expect: protected, select for update
+SELECT count(*) FROM (SELECT id FROM account FOR UPDATE) x FOR UPDATE
+-- case: locked in a subquery with OFFSET
 -- on: postgresql mariadb
 -- expect: refused
 -- because: refused: LIMIT or SKIP LOCKED chooses the rows that a subquery or aggregate locks; lock them in a separate SELECT
-SELECT * FROM (SELECT * FROM account LIMIT 1 FOR UPDATE) x
+SELECT * FROM (SELECT * FROM account LIMIT 1 OFFSET 1 FOR UPDATE) x
 -- case: locked in a correlated scalar subquery
 -- on: postgresql mariadb
 -- expect: refused

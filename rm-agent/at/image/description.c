@@ -419,9 +419,6 @@ static bool stamp_read(struct work *w, struct db_stmt *read)
 	if (w->st->order_by.span.len || !checks_by_stamp(w) ||
 	    !my_stamp_add(w->at->db, &stamped, w->arena))
 		return false;
-	/* The server often prepares a new query twice. mysql/tally.h would then excuse a write. */
-	if (w->at->trust.calls_stored && my_stamp_is_due(w->at->db, &stamped))
-		return false;
 	*read = w->check.stamped = stamped;
 	return true;
 }

@@ -479,5 +479,5 @@ int work_run(struct work *w, struct bytes text, bool rows)
 		w->class = db_error(w->at->db)->class;
 	if (rc != OK && !w->run->result.native)
 		return at_fail_db(w->at, rc, "running the statement");
-	return rc;
+	return rc == OK ? BACKEND(w->at, after_run, w) : rc;
 }

@@ -42,6 +42,12 @@ struct work {
 	 * caller takes it back and makes one more. */
 	bool locks_gaps;
 	bool uses_defaults; /* to find a plain INSERT's rows, so they must not change */
+	/* For mysql/tally.h: how often the server began the statement again. */
+	struct {
+		bool counted;
+		struct server_counts before;
+		uint64_t n;
+	} restarts;
 	bool *fresh; /* PostgreSQL: which returned rows are new, by place */
 	bool ran;    /* the application's statement has run … */
 	bool failed; /* … and failed by itself, so that it changed nothing */

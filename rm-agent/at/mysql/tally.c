@@ -12,6 +12,7 @@ enum tally_counter {
 	TALLY_UPDATES,
 	TALLY_DELETES,
 	TALLY_REPREPARES,
+	TALLY_EXECUTIONS, /* of prepared statements; each restart counts */
 	TALLY_NEW_TABLES,
 	TALLY_ROWS,
 	TALLY_OLD_ROWS, /* those of them that were updated or deleted */
@@ -34,6 +35,7 @@ static const struct {
 	{ "Com_delete", TALLY_DELETES },
 	{ "Com_delete_multi", TALLY_DELETES },
 	{ "Com_stmt_reprepare", TALLY_REPREPARES },
+	{ "Com_stmt_execute", TALLY_EXECUTIONS },
 	{ "Com_create_table", TALLY_NEW_TABLES },
 	{ "Com_create_temporary_table", TALLY_NEW_TABLES },
 	{ "Handler_write", TALLY_ROWS },
@@ -86,13 +88,21 @@ static int show_without_limit(struct db *db, struct bytes sql,
 	return restored == OK ? rc : restored;
 }
 
-static int read_counters(struct work *w, struct server_counts *out)
+static uint64_t smaller(uint64_t a, uint64_t b)
+{
+	return a < b ? a : b;
+}
+
+/* With `since`, gives the increase since that reading, without its own executions. */
+static int read_counters(struct work *w, const struct server_counts *since,
+			 struct server_counts *out)
 {
 	struct treaty_at *at = w->at;
 	struct db_stmt stmt = { .keep = true };
 	struct db_result r = { 0 };
 	struct arena arena;
 	struct buf sql;
+	uint64_t executions = 1;
 	bool incomplete;
 	int rc;
 
@@ -109,8 +119,10 @@ static int read_counters(struct work *w, struct server_counts *out)
 	rc = buf_error(&sql);
 	if (rc == OK)
 		rc = db_exec(at->db, &stmt, &arena, &r);
-	if (rc == OK && !has_all_counters(&r))
+	if (rc == OK && !has_all_counters(&r)) {
 		rc = show_without_limit(at->db, stmt.sql, &arena, &r);
+		executions++;
+	}
 	for (size_t row = 0; rc == OK && row < r.n_rows; row++) {
 		const uint64_t n = decimal_prefix(db_value(&r, row, 1).data);
 		for (size_t i = 0; i < ARRAY_LEN(status_variables); i++)
@@ -118,6 +130,10 @@ static int read_counters(struct work *w, struct server_counts *out)
 					bytes_of(status_variables[i].name)))
 				out->n[status_variables[i].counter] += n;
 	}
+	for (size_t i = 0; since && i < TALLY_COUNTERS; i++)
+		out->n[i] -= smaller(
+			out->n[i],
+			since->n[i] + (i == TALLY_EXECUTIONS ? executions : 0));
 	incomplete = rc == OK && !has_all_counters(&r);
 	arena_fini(&arena);
 	if (incomplete)
@@ -165,15 +181,42 @@ int tally_take(struct work *w, struct server_counts *before)
 	int rc = OK;
 
 	at->local.trial_updates = 0;
+	w->restarts.counted = false;
 	if (!w->tx || !at_is_checked(at))
 		return OK;
 	if (work_writes(w)) {
 		if (work_is_trusted(w))
 			return OK;
+		w->restarts.counted = due;
+		w->restarts.n = 0;
 		if (!due)
 			rc = decide_sample(w, &due);
 	}
-	return rc == OK && due ? read_counters(w, before) : rc;
+	return rc == OK && due ? read_counters(w, NULL, before) : rc;
+}
+
+int tally_before_run(struct work *w)
+{
+	if (!w->restarts.counted)
+		return OK;
+	/* The after image's query must not run between the two readings. */
+	w->run->request.behind = NULL;
+	return read_counters(w, NULL, &w->restarts.before);
+}
+
+int tally_after_run(struct work *w)
+{
+	struct server_counts added;
+	int rc;
+
+	if (!w->restarts.counted)
+		return OK;
+	rc = read_counters(w, &w->restarts.before, &added);
+	/* For a parameter's new type, MySQL prepares again before it begins to execute. */
+	if (rc == OK && added.n[TALLY_EXECUTIONS] > 1)
+		w->restarts.n = smaller(added.n[TALLY_EXECUTIONS] - 1,
+					added.n[TALLY_REPREPARES]);
+	return rc;
 }
 
 static bool has_other_statements(const struct work *w,
@@ -196,11 +239,13 @@ static bool has_other_statements(const struct work *w,
 			own != TALLY_INSERTS && w->st->n_reads == 0 &&
 			!cascades &&
 			added->n[TALLY_OLD_ROWS] > w->before.n_rows;
-
 		/* A statement that the server prepares again counts again. But it may have
 		 * been an image query, so the rows decide where they can. */
+		const uint64_t possible =
+			extra_rows ? 0 : added->n[TALLY_REPREPARES];
+
 		expected[own] +=
-			1 + (extra_rows ? 0 : added->n[TALLY_REPREPARES]);
+			1 + (w->restarts.counted ? w->restarts.n : possible);
 	}
 	for (size_t i = 0; i < ARRAY_LEN(expected); i++)
 		if (added->n[i] > expected[i])
@@ -216,11 +261,7 @@ int tally_check(struct work *w, const struct server_counts *before)
 
 	if (!before->taken || !at_is_checked(at))
 		return OK;
-	rc = read_counters(w, &added);
-	for (size_t i = 0; i < TALLY_COUNTERS; i++)
-		added.n[i] = added.n[i] > before->n[i]
-				     ? added.n[i] - before->n[i]
-				     : 0;
+	rc = read_counters(w, before, &added);
 	if (rc == OK && has_other_statements(w, &added))
 		rc = protect_refuse_excess(w, before);
 	if (!work_writes(w))

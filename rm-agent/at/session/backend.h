@@ -43,7 +43,7 @@ enum backend_note {
 struct server_counts {
 	bool taken;
 	size_t n_items; /* of the undo record */
-	uint64_t n[7];
+	uint64_t n[8];
 };
 
 struct backend {
@@ -119,6 +119,8 @@ struct backend {
 	int (*judge_selection)(struct work *w, struct selection *s, int rc);
 	/* Directly before it runs. *text is as for at_run.run, and may be replaced. */
 	int (*before_run)(struct work *w, struct bytes *text);
+	/* Directly after it has succeeded. */
+	int (*after_run)(struct work *w);
 
 	/* ---- Treaty's own queries ---- */
 	int (*before_locking)(

@@ -30,8 +30,6 @@ bool my_can_stamp(struct db *db);
 
 /* Adds the stamp to a kept query that begins with "SELECT ". False: it is unchanged. */
 bool my_stamp_add(struct db *db, struct db_stmt *stmt, struct arena *arena);
-/* Whether the statement has a stamp, and its next execution is the first. */
-bool my_stamp_is_due(struct db *db, const struct db_stmt *stmt);
 /* Judges the result of its last execution. Returns the clock_us() since which the tables are
  * unchanged, or 0 if the stamp is broken. The result keeps its first column. */
 uint64_t my_stamp_take(struct db *db, const struct db_stmt *stmt,
@@ -54,6 +52,8 @@ void my_forget_unstamped(struct db *db);
 
 struct my_db;
 
+/* Whether the statement has a stamp, and its next execution is the first. */
+bool my_stamp_is_due(struct db *db, const struct db_stmt *stmt);
 /* They go around an execution for which my_stamp_is_due(). */
 MUST_CHECK int my_stamp_begin(struct my_db *m);
 /* Keeps db_error(). */

@@ -464,6 +464,66 @@ static void test_mysql_does_not_rely_on_a_declaration(void **state)
 	world_close(&w);
 }
 
+/* The server counts a statement twice if it has to prepare it again after DDL. It also prepares
+ * new queries again, and the engine's. None of that may excuse a write, or look like one. */
+static void test_mysql_tells_a_repeated_statement_from_a_write(void **state)
+{
+	static const struct {
+		const char *sql;
+		int expected;
+	} cases[] = {
+		{ "UPDATE t SET n = n * fee(1) WHERE id = 1", E_UNSUPPORTED },
+		{ "UPDATE t SET n = n * fee(1) WHERE id = ?", E_UNSUPPORTED },
+		{ "UPDATE t SET n = n + fee((SELECT count(*) FROM child)) WHERE id = ?",
+		  E_UNSUPPORTED },
+		{ "INSERT INTO t (id, n) VALUES (6 + ?, enter())",
+		  E_UNSUPPORTED },
+		{ "UPDATE t SET n = n * entries() WHERE id = 1", OK },
+		{ "UPDATE t SET n = n + entries() WHERE id = ?", OK },
+		{ "INSERT INTO t (id, n) VALUES (6 + ?, entries())", OK },
+		{ "DELETE FROM t WHERE id = ? * entries()", OK },
+	};
+	static const char *const before[] = { "DO 0", "DO 0", "FLUSH TABLES",
+					      "ALTER TABLE t COMMENT 'x'" };
+	const struct treaty_value id = treaty_int(1);
+	struct at_world w;
+
+	(void)state;
+	open_with_ledger(&w, MY);
+	world_sql(
+		&w,
+		"DROP FUNCTION IF EXISTS fee;\n"
+		"CREATE FUNCTION fee(x int) RETURNS int DETERMINISTIC READS SQL DATA"
+		" BEGIN UPDATE ledger SET n = n + 1; RETURN x; END;\n"
+		"CREATE FUNCTION enter() RETURNS int DETERMINISTIC READS SQL DATA"
+		" BEGIN INSERT INTO ledger VALUES (2, 2); RETURN 1; END;\n"
+		"CREATE FUNCTION entries() RETURNS int DETERMINISTIC READS SQL DATA BEGIN"
+		" DECLARE x int; SELECT count(*) INTO x FROM ledger; RETURN x; END");
+	for (size_t i = 0; i < ARRAY_LEN(cases); i++)
+		for (size_t k = 0; k < ARRAY_LEN(before); k++) {
+			const char *sql = cases[i].sql;
+			const int64_t sum = total(&w);
+			struct treaty_tx *tx;
+			int rc;
+
+			world_sql(&w, before[k]);
+			tx = at_desk_begin(&w.desk);
+			rc = treaty_at_exec(w.at, sql, &id,
+					    strchr(sql, '?') ? 1 : 0, NULL);
+			if (rc != cases[i].expected)
+				fail_msg("%s, run %zu: %s: %s", sql, k,
+					 err_name(rc),
+					 treaty_at_error(w.at)->message);
+			if (rc != OK)
+				assert_non_null(
+					strstr(treaty_at_error(w.at)->message,
+					       "changed rows"));
+			assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+			assert_int_equal(total(&w), sum);
+		}
+	world_close(&w);
+}
+
 static void charge_fee(sqlite3_context *ctx, int n, sqlite3_value **args)
 {
 	(void)n;
@@ -586,6 +646,8 @@ int main(void)
 		cmocka_unit_test(test_postgresql_notices_every_form_of_call),
 		cmocka_unit_test(test_postgresql_accepts_what_leaves_no_rows),
 		cmocka_unit_test(test_mysql_does_not_rely_on_a_declaration),
+		cmocka_unit_test(
+			test_mysql_tells_a_repeated_statement_from_a_write),
 		cmocka_unit_test(test_sqlite_notices_a_function_of_the_program),
 		cmocka_unit_test(
 			test_only_its_own_catalog_change_is_a_truncate),

@@ -86,6 +86,11 @@ BEGIN
     ignored := pg_catalog.set_config('application_name', -- see 03_detector.sql
       pg_catalog.current_setting('treaty.application_name', true), true);
   END IF;
+  -- libtreaty sets treaty.direct. The proxy does not, because it is strict itself.
+  IF pg_catalog.current_setting('treaty.direct', true) = 'on' AND xid <> ''
+     AND treaty_at.may_be_lax_member() THEN
+    PERFORM treaty_at.refuse_lax_member(xid);
+  END IF;
   -- The extension starts its hook even if it leaves the rest to this function.
   IF treaty_at.is_native() THEN
     IF treaty_at.native(treaty_at.version(), 'enter', xid) IS NOT NULL THEN

@@ -171,7 +171,7 @@ BEGIN
   END IF;
 END $$;
 
--- Whether a package's session is neither strict nor declared otherwise, in a database with service roles.
+-- Whether a direct session is neither strict nor declared otherwise, in a database with service roles.
 CREATE OR REPLACE FUNCTION treaty_at.may_be_lax_member() RETURNS boolean LANGUAGE sql STABLE AS $$
   SELECT NOT treaty_at.settings() -> 'service_roles' ? session_user::text
      AND coalesce(pg_catalog.current_setting('treaty.strict', true), '') = ''

@@ -199,6 +199,7 @@ BEGIN
     treaty_at.has_written, treaty_at.check_locked_tables,
     treaty_at.number_of, treaty_at.number_lock, treaty_at.left_lock, treaty_at.client_kind,
     treaty_at.note_ended_renames, treaty_at.refuse_old_session,
+    treaty_at.may_be_lax_member, treaty_at.refuse_lax_member,
     treaty_at.is_enforced, treaty_at.waits_by_default,
     treaty_at.reads_setting, treaty_at.keeps_former_rows,
     treaty_at.seal, treaty_at.seal_now, treaty_at.seal_wrapped, treaty_at.close_branch,

@@ -160,6 +160,7 @@ static bool sends_probes(const struct capture_local *c)
 /* Its last column tells whether the extension's hook is active. */
 #define JOIN                                                                                                              \
 	"pg_catalog.set_config('treaty.deadlocks', 'full', true), pg_catalog.set_config('treaty.inherits', 'on', true), " \
+	"pg_catalog.set_config('treaty.direct', $5, true), "                                                              \
 	"treaty_at.enter($1)::pg_catalog.text, pg_catalog.set_config('treaty.lock_wait', $2, true),"                      \
 	" pg_catalog.set_config('treaty.queue', $3, true), pg_catalog.set_config('treaty.keeps', $4, true),"              \
 	" (nullif(pg_catalog.current_setting('treaty.hooked', true), '') = $1)::pg_catalog.text AS hooked"
@@ -182,7 +183,7 @@ static void note_hook(struct treaty_at *at, const struct db_result *join)
 static int add_join(struct treaty_at *at, struct treaty_tx *tx,
 		    uint32_t wait_ms, struct db_stmt *stmts, size_t *n)
 {
-	struct value *params = arena_array(&at->call_arena, 4, sizeof *params);
+	struct value *params = arena_array(&at->call_arena, 5, sizeof *params);
 	char wait[16];
 
 	if (is_joined(at, tx))
@@ -205,10 +206,12 @@ static int add_join(struct treaty_at *at, struct treaty_tx *tx,
 	params[3] = (struct value){
 		VALUE_TEXT, bytes_of(kept_locks_apply(at, tx) ? "on" : "off")
 	};
+	params[4] = (struct value){ VALUE_TEXT,
+				    bytes_of(at->proxy ? "off" : "on") };
 	stmts[(*n)++] = (struct db_stmt){
 		.sql = BYTES("SELECT " JOIN),
 		.params = params,
-		.n_params = 4,
+		.n_params = 5,
 		.keep = !local_is_open(at),
 	};
 	/* If the statement fails, only ROLLBACK TO lets the transaction go on. */

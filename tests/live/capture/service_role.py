@@ -231,13 +231,35 @@ def test_the_reads_of_other_roles_wait_too(w: CaptureWorld) -> None:
         db = set_up_managed(w)
         w.tc.good("at", "install", w.dsn_of(admin, db.name), "--service-role", "web")
         db.serve()
-        for login in "second", "stranger", "treaty":
+        for login in "stranger", "treaty":
             service = Library(db, w.dsn_of(login, db.name))
             check(f"a read of {login} waits", read_beside_a_holder(w, db, service, READ))
             service.close()
         proxied = Session(with_port(w.dsn_of("second", db.name), db.proxy.ports["postgresql"]))
         check("a read through the proxy waits", read_beside_a_holder(w, db, proxied, READ))
         db.stop()
+
+
+def test_a_member_joins_only_if_it_is_strict(w: CaptureWorld) -> None:
+    db = set_up_managed(w)
+    Agent(w, db)
+    w.tc.good("at", "install", db.admin_dsn, "--service-role", "web")
+    member, xid = Library(db, w.dsn_of("second", db.name)), w.begin()
+    for text in DEBIT, READ:
+        fails(member, xid, text, "0A000", xid, "--service-role second")
+    passes(member, "none", "BEGIN")
+    fails(member, xid, DEBIT, "0A000", "--service-role second")
+    passes(member, "none", "ROLLBACK")
+    check_equal("an outside read", passes(member, "outside", READ), "100")
+    member.close()
+
+    w.tc.good("at", "install", db.admin_dsn, "--service-role", "second")
+    member = Library(db, w.dsn_of("second", db.name))
+    passes(member, xid, DEBIT)
+    fails(member, "none", "SELECT debit()", "0A000")
+    w.finish(xid, "rollback")
+    check_equal("the balance", db.root.sql(READ), "100")
+    member.close()
 
 
 main(globals())

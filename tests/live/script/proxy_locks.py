@@ -131,6 +131,50 @@ def a_locked_parent_keeps_new_children_out(db: Database) -> None:
     check_equal("the loans", db.admin.run("SELECT id FROM loan ORDER BY id"), ["1", "4"])
 
 
+def a_derived_table_locks_the_rows_that_it_returns(db: Database) -> None:
+    db.admin.run(
+        "CREATE TABLE sale (id int PRIMARY KEY, state varchar(9), n int)",
+        "CREATE TABLE part (id int PRIMARY KEY, sale int, n int)",
+        "CREATE INDEX by_state ON sale (state)",
+        "CREATE INDEX by_sale ON part (sale)",
+        "INSERT INTO sale VALUES (1, 'new', 10), (2, 'new', 20), (3, 'paid', 30)",
+        "INSERT INTO part VALUES (1, 1, 0), (2, 1, 0), (3, 3, 0)",
+    )
+    # What SQLAlchemy sends for joinedload() with first(), and for count(), under with_for_update().
+    first = "SELECT s.n FROM (SELECT * FROM sale WHERE {} LIMIT 1 {}) AS s LEFT JOIN part p ON p.sale = s.id {}"
+    count = "SELECT count(*) FROM (SELECT id FROM part WHERE sale = 1 FOR UPDATE) AS x"
+    # Each read's possible answers, with the rows that it must then hold.
+    reads = {count + " FOR UPDATE" * (db.kind == MY): {("2",): ["part 1", "part 2"]}}
+    forms = [("FOR UPDATE", "FOR UPDATE" if db.kind == MY else "FOR UPDATE OF s")]
+    for clauses in forms + [("FOR UPDATE OF sale", "")] * (not db.is_mariadb):
+        parts = ["part 1", "part 2"] if clauses[1] == "FOR UPDATE" else []
+        one, two = {("10", "10"): ["sale 1", *parts]}, {("20",): ["sale 2"]}
+        reads[first.format("id = 1", *clauses)] = one
+        reads[first.format("state = 'new'", *clauses)] = one | two
+        reads[first.format("state = 'new' ORDER BY n DESC", *clauses)] = two
+        reads[first.format("id = 9", *clauses)] = {(): []}
+
+    def change(row: str) -> str:
+        return "UPDATE {} SET n = n + 1 WHERE id = {}".format(*row.split())
+
+    for n, (read, answers) in enumerate(reads.items()):
+        check(f"{read} without Treaty", tuple(db.twin.run(read)) in answers)
+        with block(db.holder) as holder:
+            got = db.holder.transact(read, n % 2 == 1)
+            check(read, got.error is None and tuple(got.values) in answers, got)
+            locked = answers[tuple(got.values)]
+            for row in "sale 1", "sale 2", "sale 3", "part 1", "part 2", "part 3":
+                with block(db.rival):
+                    got = db.rival.ask(change(row))
+                check_equal(f"{read} locks {row}", got.error in CONFLICTS and holder in got.message, row in locked)
+        if locked and len(answers) == 1:
+            with block(db.waiter):
+                with block(db.holder, change(locked[0])):
+                    answer = waiting(db.waiter, read)
+                got = answer.result()
+                check(f"{read} after the rollback", got.error is None and tuple(got.values) in answers, got)
+
+
 def nowait_fails_as_on_the_server(db: Database) -> None:
     db.admin.run("CREATE TABLE pen (id int PRIMARY KEY, n int)", "INSERT INTO pen VALUES (1, 0), (2, 0)")
     read = "SELECT n FROM pen WHERE id = 1 FOR UPDATE NOWAIT"
@@ -383,6 +427,7 @@ def a_lock_in_a_function_or_trigger_is_refused(db: Database) -> None:
 
 CASES = [
     a_locked_parent_keeps_new_children_out,
+    a_derived_table_locks_the_rows_that_it_returns,
     nowait_fails_as_on_the_server,
     skip_locked_passes_many_held_rows,
     a_duplicate_of_an_undecided_row_is_a_conflict,

@@ -92,7 +92,7 @@ BEGIN
     IF treaty_at.revert_updates(me) THEN
       PERFORM treaty_at.keep_undone(me);
       PERFORM treaty_at.release(me);
-      PERFORM nextval('treaty_at.rollbacks');
+      PERFORM treaty_at.count_rollback();
       RETURN NULL;
     END IF;
   END IF;
@@ -131,7 +131,7 @@ BEGIN
   SET CONSTRAINTS ALL IMMEDIATE;
   PERFORM treaty_at.run_ddl(resume);
   PERFORM treaty_at.release(me);
-  PERFORM nextval('treaty_at.rollbacks');
+  PERFORM treaty_at.count_rollback();
   RETURN NULL;
 END $$;
 

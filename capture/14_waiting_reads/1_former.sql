@@ -100,6 +100,15 @@ BEGIN
   END IF;
 END $$;
 
+-- A rollback's last step. The table 1 lists their times.
+CREATE OR REPLACE FUNCTION treaty_at.count_rollback() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  IF treaty_at.keeps_former_rows() THEN
+    INSERT INTO treaty_at.former VALUES (1, pg_current_xact_id(), NULL, EXTRACT(epoch FROM clock_timestamp()));
+  END IF;
+  PERFORM nextval('treaty_at.rollbacks');
+END $$;
+
 -- A commit calls this before it deletes the images. A snapshot can lie between two local transactions of
 -- one holder, so each of those stays, under the name "XID LOCAL_XACT" and the hash of its row's key.
 -- The table 0 lists them all.

@@ -226,7 +226,9 @@ DECLARE
   has_uses boolean;
   ignored text;
 BEGIN
-  IF treaty_at.is_hooked() THEN
+  IF pg_catalog.current_setting('treaty.after_error', true) = 'on' THEN
+    RETURN treaty_at.await_failed_plan(plan::jsonb);
+  ELSIF treaty_at.is_hooked() THEN
     RETURN treaty_at.reads_wait(); -- after true, an older client compiles the text, which saves its EXPLAIN
   ELSIF pg_catalog.current_setting('treaty.keeps', true) = 'on' THEN
     PERFORM treaty_at.note_locking(CASE WHEN may_lock AND plan IS NOT NULL

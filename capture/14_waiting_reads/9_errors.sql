@@ -1,0 +1,201 @@
+-- Makes a statement's error wait for the undecided changes that may have caused it. A constraint has no plan, and
+-- a holder can come after the first probe. The error has aborted the local transaction, so the client sends:
+--
+--   ROLLBACK TO its innermost savepoint, or else ROLLBACK AND CHAIN
+--   the join
+--   SELECT treaty_at.after_error(the error)
+--   the statement's first probe again (4_wait.sql), if it has a plan or is a CALL or DO
+--   SELECT treaty_at.fail_again()
+--
+-- One of the last three fails, which aborts the local transaction again. If that is a conflict, it takes the place
+-- of the statement's error. Until then, the setting treaty.after_error is 'on'.
+
+-- The present snapshot, without the rollbacks that count_rollback() has listed since that time.
+CREATE OR REPLACE FUNCTION treaty_at.snapshot_at(started timestamptz) RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+  rollbacks_max CONSTANT int := 200;
+  now pg_snapshot := pg_current_snapshot();
+  unseen xid8[] := ARRAY(
+    SELECT pg_snapshot_xip(now)
+    UNION
+    SELECT writer FROM (SELECT * FROM treaty_at.former WHERE rel = 1 ORDER BY writer DESC LIMIT rollbacks_max) f
+    WHERE image::numeric >= EXTRACT(epoch FROM started) AND writer < pg_snapshot_xmax(now)
+    ORDER BY 1);
+BEGIN
+  RETURN format('%s:%s:%s', coalesce(unseen[1], pg_snapshot_xmax(now)), pg_snapshot_xmax(now),
+                array_to_string(unseen, ','));
+END $$;
+
+-- The `n` values of a key in an error's detail, or NULL if they cannot be told apart. In each language, the detail
+-- has "(columns)=(values)". That of an exclusion constraint has the existing key last.
+CREATE OR REPLACE FUNCTION treaty_at.reported_key(detail text, n int) RETURNS text[] LANGUAGE sql IMMUTABLE AS $$
+  SELECT CASE WHEN n = 1 AND key IS NOT NULL THEN ARRAY[key] WHEN cardinality(parts) = n THEN parts END
+  FROM substring(detail, '^.*[)]=[(](.*)[)]') key, string_to_array(key, ', ') parts
+$$;
+
+-- The primary key of the row that has failed a check, or NULL. Of some columns, the detail has "(…) = (…)".
+CREATE OR REPLACE FUNCTION treaty_at.reported_row_key(detail text, rel regclass) RETURNS text[]
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+  parts text[] := string_to_array(substring(detail, '[(](.*)[)]'), ', ');
+  columns name[] := treaty_at.column_names(rel);
+  key name[] := treaty_at.key_columns(rel);
+BEGIN
+  IF strpos(detail, ') = (') = 0 AND key <> '{}' AND (cardinality(parts) = cardinality(columns)
+       OR key = ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = rel AND attname = columns[1] AND attcollation = 0)) THEN
+    RETURN ARRAY(SELECT parts[array_position(columns, k)] FROM unnest(key) k);
+  END IF;
+  RETURN NULL;
+END $$;
+
+-- A query for the rows in which each of `tests`, an expression and an operator, holds for its value. NULL without
+-- values. A detail shows NULL as the text "null".
+CREATE OR REPLACE FUNCTION treaty_at.lookup_sql(rel regclass, tests text[], key text[], predicate text DEFAULT NULL)
+RETURNS text LANGUAGE sql STABLE AS $$
+  SELECT format('SELECT FROM %s WHERE %s', coalesce(pg_partition_root(rel), rel),
+                concat_ws(' AND ', coalesce(string_agg(format('%s %L', test, value), ' AND '), 'true'), predicate))
+  FROM unnest(tests, key) t (test, value) WHERE value <> 'null' HAVING key IS NOT NULL
+$$;
+
+CREATE OR REPLACE FUNCTION treaty_at.equality_tests(columns name[]) RETURNS text[] LANGUAGE sql IMMUTABLE AS $$
+  SELECT ARRAY(SELECT format('%I =', c) FROM unnest(columns) c)
+$$;
+
+-- Where a constraint's error can come from: a table, the columns whose change matters, or NULL for any, and a
+-- query for the rows, or NULL for all. With `is_duplicate`, one of them has existed. The caller runs the query.
+CREATE OR REPLACE FUNCTION treaty_at.sources_of(error jsonb)
+RETURNS TABLE (rel regclass, columns name[], lookup text, is_duplicate boolean)
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+DECLARE
+  named regclass := (SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+                     WHERE relname = (error ->> 'table')::name AND nspname = (error ->> 'schema')::name);
+  detail text := error ->> 'detail';
+BEGIN
+  IF error ->> 'state' IN ('23505', '23P01') THEN
+    RETURN QUERY
+    SELECT named, CASE WHEN treaty_at.index_positions(x) IS NOT NULL THEN treaty_at.input_columns(x) END,
+      treaty_at.lookup_sql(named,
+        ARRAY(SELECT format('(%s) %s', pg_get_indexdef(x.indexrelid, k, false),
+                            treaty_at.operator_sql(treaty_at.index_operator(x, k)))
+              FROM generate_series(1, x.indnkeyatts) k),
+        treaty_at.reported_key(detail, x.indnkeyatts), pg_get_expr(x.indpred, named)), true
+    FROM treaty_at.unique_indexes(named) x JOIN pg_class c ON c.oid = x.indexrelid
+    WHERE c.relname = (error ->> 'constraint')::name;
+  ELSIF error ->> 'state' IN ('23503', '23001') THEN -- the child may go, or the parent may come back
+    RETURN QUERY
+    SELECT side.rel::regclass, names, treaty_at.lookup_sql(side.rel, treaty_at.equality_tests(names),
+                                                           treaty_at.reported_key(detail, cardinality(names))), false
+    FROM pg_constraint c, LATERAL (VALUES (c.conrelid, c.conkey), (c.confrelid, c.confkey)) side (rel, numbers),
+      LATERAL (SELECT array_agg(attname ORDER BY array_position(numbers, attnum)) FROM pg_attribute
+               WHERE attrelid = side.rel AND attnum = ANY (numbers)) a (names)
+    WHERE c.conrelid = named AND c.conname = (error ->> 'constraint')::name AND c.contype = 'f';
+  ELSIF named IS NOT NULL AND error ->> 'context' <> '' AND treaty_at.is_hooked() THEN -- a check, in a routine
+    RETURN QUERY
+    SELECT named, NULL::name[], treaty_at.lookup_sql(named, treaty_at.equality_tests(treaty_at.key_columns(named)),
+                                                     treaty_at.reported_row_key(detail, named)), false;
+  END IF;
+END $$;
+
+-- False if the holder is undecided, and has left these columns of the table alone.
+CREATE OR REPLACE FUNCTION treaty_at.may_have_changed(holder text, target regclass, columns name[]) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+  positions int[] := CASE WHEN columns IS NOT NULL THEN treaty_at.positions_of(target, columns) END;
+BEGIN
+  RETURN (SELECT bool_or(c.rel = target AND treaty_at.key_text(c.old_image, positions)
+                                            IS DISTINCT FROM treaty_at.key_text(c.new_image, positions))
+          FROM treaty_at.changes_by(holder) c) IS NOT FALSE;
+END $$;
+
+-- Waits for a result of sources_of(), after a statement that was sent at `started`.
+CREATE OR REPLACE FUNCTION treaty_at.await_source(rel regclass, columns name[], lookup text, is_duplicate boolean,
+                                                  started timestamptz)
+RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  -- No probe has preceded a constraint's check, so a rollback that was then about to commit counts too.
+  commit_time CONSTANT interval := '100ms';
+  tables oid[] := rel::oid || ARRAY(SELECT relid::oid FROM pg_catalog.pg_partition_tree(rel) WHERE level > 0);
+  present text := pg_catalog.pg_current_snapshot();
+  may_be_hidden boolean := is_duplicate AND treaty_at.has_old_snapshot() AND pg_catalog.now() < started;
+  has_duplicate boolean;
+  plan json;
+  fitting jsonb;
+BEGIN
+  PERFORM pg_catalog.set_config('treaty.seen', treaty_at.snapshot_at(started - commit_time), true);
+  IF NOT may_be_hidden AND treaty_at.contested(tables) = '{}' THEN
+    RETURN;
+  END IF;
+  BEGIN
+    IF lookup IS NOT NULL THEN
+      EXECUTE 'EXPLAIN (VERBOSE, FORMAT JSON) ' || lookup INTO plan;
+    END IF;
+    IF lookup IS NOT NULL AND is_duplicate THEN
+      -- Under the extension's hook, this query would wait for any holder of the row.
+      PERFORM pg_catalog.set_config('treaty.reads', 'undecided', true);
+      EXECUTE pg_catalog.format('SELECT EXISTS (%s)', lookup) INTO has_duplicate;
+    END IF;
+    RAISE no_data_found; -- takes the setting back
+  EXCEPTION WHEN no_data_found THEN NULL;
+            WHEN data_exception OR syntax_error_or_access_rule_violation THEN plan := NULL;
+  END;
+  IF has_duplicate THEN -- whatever was rolled back before
+    PERFORM pg_catalog.set_config('treaty.seen', present, true);
+  ELSIF may_be_hidden AND NOT has_duplicate THEN
+    RAISE 'the duplicate in % is newer than this snapshot, and may be undecided; roll back and try again', rel
+      USING ERRCODE = 'serialization_failure', HINT = treaty_at.retry_hint();
+  ELSIF plan IS NULL AND NOT treaty_at.is_on('treaty.wait_for_unknown_duplicates') THEN
+    RETURN;
+  END IF;
+  FOR fitting IN SELECT pg_catalog.jsonb_array_elements(treaty_at.find_fitting(CASE WHEN plan IS NULL
+    THEN pg_catalog.jsonb_build_object('tables', tables::text) ELSE treaty_at.entry_of(plan::jsonb) END) -> 'fitting')
+  LOOP
+    CONTINUE WHEN NOT treaty_at.may_have_changed(fitting ->> 0, (fitting ->> 1)::oid, columns);
+    IF plan IS NULL THEN -- a busy table always has another holder to queue for
+      PERFORM pg_catalog.set_config('treaty.queue', 'off', true);
+    END IF;
+    PERFORM treaty_at.await_commit(fitting ->> 0, (fitting ->> 1)::oid, (fitting ->> 2)::bigint);
+  END LOOP;
+END $$;
+
+-- Waits for the tables of these uses. With the extension, a routine's reads have waited before it got their rows.
+CREATE OR REPLACE FUNCTION treaty_at.await_failed_uses(uses jsonb) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+  RETURN CASE WHEN uses IS NOT NULL AND NOT treaty_at.is_hooked()
+    THEN treaty_at.await_whole(treaty_at.routine_entry(treaty_at.tables_to_await(uses))) END;
+END $$;
+
+-- `error` is a JSON object with the error's `state`, `schema`, `table`, `constraint`, `detail` and `context`, and with
+-- `age_ms`, the time since the client has sent the statement itself.
+CREATE OR REPLACE FUNCTION treaty_at.after_error(error text) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  fields jsonb := error;
+  started timestamptz := pg_catalog.statement_timestamp() - (fields ->> 'age_ms')::float8 * interval '1ms';
+BEGIN
+  IF NOT treaty_at.reads_wait() THEN
+    PERFORM treaty_at.fail_again();
+  END IF;
+  PERFORM treaty_at.await_source(s.rel, s.columns, s.lookup, s.is_duplicate, started) FROM treaty_at.sources_of(fields) s;
+  PERFORM pg_catalog.set_config('treaty.after_error', 'on', true),
+          pg_catalog.set_config('treaty.seen', treaty_at.snapshot_at(started), true);
+  IF fields ->> 'context' <> '' AND treaty_at.has_routines() THEN -- it names the routines that were running
+    PERFORM treaty_at.await_failed_uses(treaty_at.uses_of_plan(pg_catalog.jsonb_build_array(
+      pg_catalog.jsonb_build_object('Call', fields ->> 'context'))));
+  END IF;
+END $$;
+
+-- What before_read() does after an error.
+CREATE OR REPLACE FUNCTION treaty_at.await_failed_plan(plan jsonb) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+  IF plan IS NOT NULL THEN
+    PERFORM treaty_at.await_whole(treaty_at.entry_of(plan));
+    PERFORM treaty_at.await_failed_uses(treaty_at.uses_of_plan(plan)) WHERE treaty_at.may_have_uses(plan::text);
+  END IF;
+  RETURN false;
+END $$;
+
+CREATE OR REPLACE FUNCTION treaty_at.fail_again() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  RAISE 'the previous error of % stands, so its local transaction stays aborted',
+    pg_catalog.current_setting('treaty.xid', true);
+END $$;

@@ -32,8 +32,8 @@ LANGUAGE sql STABLE AS $$
   WHERE treaty_at.is_user_object(c.oid) AND c.relkind = 'v' AND r.ev_type = '1'
     AND r.ev_action::text LIKE '%ROWMARKCLAUSE%' AND treaty_at.settings() ->> 'native' IS NULL
   UNION ALL
-  SELECT format('the routine %s locks rows, so each call scans their table to keep them locked, and an error of'
-                ' its own can come from an undecided value', p.oid::regprocedure),
+  SELECT format('the routine %s locks rows, so each call scans their table to keep them locked',
+                p.oid::regprocedure),
          'add "AND treaty_at.wait(alias)" to its locking reads, or use the extension'
   FROM pg_catalog.pg_proc p
   WHERE CASE WHEN treaty_at.has_source(p) AND treaty_at.settings() ->> 'native' IS NULL THEN EXISTS (

@@ -100,11 +100,11 @@ BEGIN
   END IF;
 END $$;
 
--- A rollback's last step. The table 1 lists their times.
+-- A rollback's last step. The table 2 lists their times.
 CREATE OR REPLACE FUNCTION treaty_at.count_rollback() RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
   IF treaty_at.keeps_former_rows() THEN
-    INSERT INTO treaty_at.former VALUES (1, pg_current_xact_id(), NULL, EXTRACT(epoch FROM clock_timestamp()));
+    INSERT INTO treaty_at.former VALUES (2, pg_current_xact_id(), NULL, EXTRACT(epoch FROM clock_timestamp()));
   END IF;
   PERFORM nextval('treaty_at.rollbacks');
 END $$;

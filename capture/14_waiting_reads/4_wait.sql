@@ -226,7 +226,7 @@ DECLARE
   has_uses boolean;
   ignored text;
 BEGIN
-  IF pg_catalog.current_setting('treaty.after_error', true) = 'on' THEN
+  IF pg_catalog.current_setting('treaty.error', true) <> '' THEN
     RETURN treaty_at.await_failed_plan(plan::jsonb);
   ELSIF treaty_at.is_hooked() THEN
     RETURN treaty_at.reads_wait(); -- after true, an older client compiles the text, which saves its EXPLAIN

@@ -241,7 +241,7 @@ BEGIN
     END LOOP;
     codes := codes || ARRAY(SELECT unnest(further) EXCEPT SELECT unnest(codes));
   END LOOP;
-  -- No wait follows an error, and a handler frees the row. So such code waits for the table, before it runs.
+  -- An error frees the row, and so does a handler. So such code waits for the table, before it runs.
   RETURN (SELECT nullif(jsonb_object_agg(replace(u, 'trusts', CASE WHEN may_fail THEN 'reads' ELSE 'finds' END), true),
                         '{"deferred": true}')
           FROM unnest(uses) u WHERE u IS NOT NULL);

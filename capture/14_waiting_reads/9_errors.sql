@@ -8,7 +8,7 @@
 --   SELECT treaty_at.fail_again()
 --
 -- One of the last three fails, which aborts the local transaction again. If that is a conflict, it takes the place
--- of the statement's error. Until then, the setting treaty.after_error is 'on'.
+-- of the statement's error. Until then, the setting treaty.error has the error.
 
 -- The present snapshot, without the rollbacks that count_rollback() has listed since that time.
 CREATE OR REPLACE FUNCTION treaty_at.snapshot_at(started timestamptz) RETURNS text
@@ -19,7 +19,7 @@ DECLARE
   unseen xid8[] := ARRAY(
     SELECT pg_snapshot_xip(now)
     UNION
-    SELECT writer FROM (SELECT * FROM treaty_at.former WHERE rel = 1 ORDER BY writer DESC LIMIT rollbacks_max) f
+    SELECT writer FROM (SELECT * FROM treaty_at.former WHERE rel = 2 ORDER BY writer DESC LIMIT rollbacks_max) f
     WHERE image::numeric >= EXTRACT(epoch FROM started) AND writer < pg_snapshot_xmax(now)
     ORDER BY 1);
 BEGIN
@@ -166,18 +166,18 @@ BEGIN
 END $$;
 
 -- `error` is a JSON object with the error's `state`, `schema`, `table`, `constraint`, `detail` and `context`, and with
--- `age_ms`, the time since the client has sent the statement itself.
+-- `age_ms`, the time since the client has sent the statement itself. With its `message`, fail_again() repeats it.
 CREATE OR REPLACE FUNCTION treaty_at.after_error(error text) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
   fields jsonb := error;
   started timestamptz := pg_catalog.statement_timestamp() - (fields ->> 'age_ms')::float8 * interval '1ms';
 BEGIN
+  PERFORM pg_catalog.set_config('treaty.error', error, true);
   IF NOT treaty_at.reads_wait() THEN
     PERFORM treaty_at.fail_again();
   END IF;
   PERFORM treaty_at.await_source(s.rel, s.columns, s.lookup, s.is_duplicate, started) FROM treaty_at.sources_of(fields) s;
-  PERFORM pg_catalog.set_config('treaty.after_error', 'on', true),
-          pg_catalog.set_config('treaty.seen', treaty_at.snapshot_at(started), true);
+  PERFORM pg_catalog.set_config('treaty.seen', treaty_at.snapshot_at(started), true);
   IF fields ->> 'context' <> '' AND treaty_at.has_routines() THEN -- it names the routines that were running
     PERFORM treaty_at.await_failed_uses(treaty_at.uses_of_plan(pg_catalog.jsonb_build_array(
       pg_catalog.jsonb_build_object('Call', fields ->> 'context'))));
@@ -195,7 +195,14 @@ BEGIN
 END $$;
 
 CREATE OR REPLACE FUNCTION treaty_at.fail_again() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  e jsonb := nullif(pg_catalog.current_setting('treaty.error', true), '');
 BEGIN
+  IF e ->> 'message' IS NOT NULL AND e ->> 'detail' IS NOT NULL THEN
+    RAISE USING ERRCODE = e ->> 'state', MESSAGE = e ->> 'message', DETAIL = e ->> 'detail';
+  ELSIF e ->> 'message' IS NOT NULL THEN
+    RAISE USING ERRCODE = e ->> 'state', MESSAGE = e ->> 'message';
+  END IF;
   RAISE 'the previous error of % stands, so its local transaction stays aborted',
     pg_catalog.current_setting('treaty.xid', true);
 END $$;

@@ -36,26 +36,36 @@ bool probe_is_needed(struct bytes text)
 		glance_mentions(text, BYTES("TO")));
 }
 
-/* The shapes send a changed text by the extended protocol, which runs no second statement. */
-static int explain(struct treaty_at *at, struct at_run *run, struct bytes text,
-		   struct value *plan)
+static struct bytes explain_sql(struct treaty_at *at, struct bytes text)
 {
-	struct at_done done = { 0 };
 	struct buf sql;
-	int rc;
 
 	buf_init(&sql, &at->call_arena.as_mem);
 	buf_put_text(&sql, "EXPLAIN (VERBOSE, FORMAT JSON) ");
 	buf_put(&sql, text);
-	if (buf_error(&sql) != OK)
+	return buf_error(&sql) == OK ? buf_bytes(&sql) : BYTES("");
+}
+
+static struct bytes plan_in(const struct db_result *r)
+{
+	return r->n_rows == 1 ? db_value(r, 0, 0).data : BYTES("");
+}
+
+/* The shapes send a changed text by the extended protocol, which runs no second statement. */
+static int explain(struct treaty_at *at, struct at_run *run, struct bytes text,
+		   struct bytes *plan)
+{
+	const struct bytes sql = explain_sql(at, text);
+	struct at_done done = { 0 };
+	int rc;
+
+	if (sql.len == 0)
 		return at_fail(at, E_NOMEM, "out of memory");
 	run->keep = false;
-	rc = run->run(run, buf_bytes(&sql), true, &at->call_arena, &done);
+	rc = run->run(run, sql, true, &at->call_arena, &done);
 	if (rc != OK)
 		return at_fail_db(at, rc, "running the statement");
-	if (done.rows.n_rows == 1)
-		*plan = (struct value){ VALUE_TEXT,
-					db_value(&done.rows, 0, 0).data };
+	*plan = plan_in(&done.rows);
 	run->drop(run);
 	return OK;
 }
@@ -65,28 +75,52 @@ static bool is_true(const struct db_result *r)
 	return bytes_equal(db_value(r, 0, 0).data, BYTES("true"));
 }
 
-int probe_before(struct treaty_at *at, struct at_run *run, struct bytes text,
-		 bool *due)
+/* `plan` is empty if the text has none. Codes as db_exec(). */
+static int before_read(struct treaty_at *at, struct bytes text,
+		       struct bytes plan, struct db_result *out)
 {
 	const bool is_code = runs_code(text);
-	struct value plan = is_code ? (struct value){ VALUE_TEXT, text }
-				    : (struct value){ .type = VALUE_NULL };
+	const struct value param = { is_code || plan.len > 0 ? VALUE_TEXT
+							     : VALUE_NULL,
+				     is_code ? text : plan };
 	const struct db_stmt wait = {
 		.sql = is_code ? BYTES("SELECT treaty_at.before_read(pg_catalog.json_build_array(pg_catalog.json_build_object('Call', $1::pg_catalog.text))::pg_catalog.text)::pg_catalog.text")
 			       : BYTES("SELECT treaty_at.before_read($1)::pg_catalog.text"),
-		.params = &plan,
+		.params = &param,
 		.n_params = 1
 	};
+
+	return db_exec(at->db, &wait, &at->call_arena, out);
+}
+
+int probe_before(struct treaty_at *at, struct at_run *run, struct bytes text,
+		 bool *due)
+{
+	struct bytes plan = BYTES("");
 	struct db_result r;
 	int rc = has_plan(text) ? explain(at, run, text, &plan) : OK;
 
 	if (rc != OK)
 		return rc;
-	rc = db_exec(at->db, &wait, &at->call_arena, &r);
+	rc = before_read(at, text, plan, &r);
 	if (rc != OK)
 		return at_fail_db(at, rc, "waiting for undecided rows");
 	*due = is_true(&r);
 	return OK;
+}
+
+int probe_again(struct treaty_at *at, const struct at_run *run,
+		struct bytes text)
+{
+	const struct db_stmt stmt = { .sql = explain_sql(at, text),
+				      .params = run->params,
+				      .n_params = run->n_params };
+	struct db_result r = { 0 };
+	const int rc = has_plan(text)
+			       ? db_exec(at->db, &stmt, &at->call_arena, &r)
+			       : OK;
+
+	return rc == OK ? before_read(at, text, plan_in(&r), &r) : rc;
 }
 
 int probe_note_unplanned(struct treaty_at *at)

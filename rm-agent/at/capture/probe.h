@@ -22,6 +22,10 @@ bool probe_is_needed(struct bytes text);
 MUST_CHECK int probe_before(struct treaty_at *at, struct at_run *run,
 			    struct bytes text, bool *due);
 
+/* The same after the statement's error, whose result it leaves alone. Codes as db_exec(). */
+MUST_CHECK int probe_again(struct treaty_at *at, const struct at_run *run,
+			   struct bytes text);
+
 /* Refuses a text whose rows go straight to the client, unless the session has opted out. */
 MUST_CHECK int probe_refuse_stream(struct treaty_at *at);
 

@@ -3,8 +3,10 @@
 #include "base/bytes.h"
 #include "base/os/clock.h"
 #include "rm-agent/at/capture/branch.h"
+#include "rm-agent/at/capture/cause.h"
 #include "rm-agent/at/capture/probe.h"
 #include "rm-agent/at/resource/capture_state.h"
+#include "rm-agent/at/session/error_field.h"
 #include "rm-agent/at/session/kept_locks.h"
 #include "rm-agent/at/session/wait.h"
 #include "rm-agent/at/session/wrapped.h"
@@ -18,7 +20,7 @@
 
 #define BACK_OFF_MS_MAX 200
 
-/* The first version of capture's functions with after_read_or_repeat(). */
+/* The first version of capture's functions with after_read_or_repeat() and after_error(). */
 #define REREAD_VERSION 6
 #define REREADS_MAX    10
 
@@ -358,14 +360,47 @@ static struct bytes whole_text(const struct sql_script *script)
 /* The global transaction that the guard's error names, or "". */
 static void read_holder(struct treaty_at *at, char out[XID_LEN_MAX + 1])
 {
-	static const char detail[] = "\0DHolder: ";
-	const struct bytes fields = db_facts(at->db).error_fields;
-	const char *found = fields.len ? memmem(fields.data, fields.len, detail,
-						sizeof detail - 1)
-				       : NULL;
+	const struct bytes label = BYTES("Holder: ");
+	const struct bytes detail = error_field(at->db, &at->call_arena, 'D');
+	const struct bytes xid = bytes_has_prefix(detail, label)
+					 ? bytes_from(detail, label.len)
+					 : BYTES("");
 
-	(void)snprintf(out, XID_LEN_MAX + 1, "%s",
-		       found ? found + sizeof detail - 1 : "");
+	(void)snprintf(out, XID_LEN_MAX + 1, "%.*s", SPAN(xid));
+}
+
+/* After the error `rc` of a statement that was sent at `sent_ms`: waits for the undecided changes
+ * that may have caused it. Returns that code if the error stands. `run` is NULL for a seal alone. */
+static int await_causes(struct treaty_at *at, struct at_run *run,
+			struct bytes text, uint32_t wait_ms, uint64_t sent_ms,
+			int rc)
+{
+	struct treaty_tx *tx = at->link.current(at->link.ctx);
+	struct at_ahead a = { .n = 0 };
+	struct cause error;
+	int failure;
+
+	if (rc == OK || !tx || !at->local.capture.probes ||
+	    capture_state_of(at->resource, false).version < REREAD_VERSION ||
+	    !cause_rewind(at, &error))
+		return rc;
+	at->local.capture.is_current = false;
+	failure = add_join(at, tx, wait_ms, a.stmts, &a.n);
+	if (failure == OK)
+		failure = run_join(at, &a);
+	if (failure != OK) {
+		db_abort(at->db);
+	} else if (cause_await(at, &error, run, text, sent_ms, &failure)) {
+		return rc;
+	} else {
+		failure = at_fail_db(at, failure, "waiting for undecided rows");
+		read_holder(at, at->error.holder);
+	}
+	if (run) {
+		run->drop(run);
+		run->result.native = false;
+	}
+	return failure;
 }
 
 /* Capture finds the rows of a locking read by its plan. */
@@ -500,6 +535,7 @@ static int try_in_transaction(struct treaty_at *at, struct at_run *run,
 		*rereads ? PROBE_AFTER_OR_REPEAT : PROBE_AFTER;
 	bool asks_to_reread = *rereads;
 	struct at_ahead a = { .n = 0 };
+	uint64_t sent_ms;
 	int rc = tx ? enter(at, tx) : OK;
 
 	*rereads = false;
@@ -529,7 +565,10 @@ static int try_in_transaction(struct treaty_at *at, struct at_run *run,
 		};
 	if (!tx && st->kind != SQL_READ && st->kind != SQL_SELECT_LOCK)
 		local_note_write(at);
+	sent_ms = clock_ms();
 	rc = run_among(at, run, st, &a);
+	rc = await_causes(at, run, whole_text(script), at_lock_wait_ms(at),
+			  sent_ms, rc);
 	*rereads = rc == OK && asks_to_reread &&
 		   !bytes_equal(db_value(&a.results[a.n + 1], 0, 0).data,
 				BYTES("false"));
@@ -596,8 +635,13 @@ static int try_alone(struct treaty_at *at, struct at_run *run,
 					 &a.stmts[a.n + 1 + a.n_behind]);
 		a.n_behind += CAPTURE_SEAL_STMTS;
 	}
-	if (rc == OK)
+	if (rc == OK) {
+		const uint64_t sent_ms = clock_ms();
+
 		rc = run_among(at, run, st, &a);
+		rc = await_causes(at, run, whole_text(script), wait_ms, sent_ms,
+				  rc);
+	}
 	if (rc != OK) {
 		local_abandon(at);
 		return rc;
@@ -720,7 +764,7 @@ bool capture_may_probe(struct treaty_at *at, const struct sql_script *script)
 }
 
 /* Until the first write is announced, the engine asks after each likely one. It also holds
- * back the rows of a read that locks or waits. */
+ * back the rows of a read that locks or waits, and the error of a write where reads wait. */
 bool capture_may_pass(struct treaty_at *at, const struct sql_script *script,
 		      bool at_once)
 {
@@ -743,7 +787,7 @@ bool capture_may_pass(struct treaty_at *at, const struct sql_script *script,
 		locks |= locks_of(at, text) != ROW_LOCKS_NONE;
 		reads &= looks_like_a_read(st);
 	}
-	passes = !locks && (reads || l->capture.wrote);
+	passes = !locks && (reads || (l->capture.wrote && !l->capture.probes));
 	if (passes && tx &&
 	    (is_joined(at, tx) ? sends_probes(&l->capture)
 			       : !at_once && may_probe(at)))
@@ -808,12 +852,16 @@ int capture_commit(struct treaty_at *at, struct at_run *run)
 		n += CAPTURE_SEAL_STMTS;
 	}
 	if (rc == OK && n > 0) {
+		const uint64_t sent_ms = clock_ms();
+
 		rc = db_exec_all(at->db, stmts, n, &at->local.arena, results,
 				 &done);
 		if (rc != OK) {
 			rc = fail_own(at, rc,
 				      "committing the local transaction");
 			read_holder(at, at->error.holder);
+			rc = await_causes(at, NULL, BYTES(""),
+					  at_lock_wait_ms(at), sent_ms, rc);
 		}
 	}
 	if (rc != OK) {

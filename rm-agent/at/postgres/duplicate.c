@@ -2,9 +2,9 @@
 
 #include "base/bytes.h"
 #include "rm-agent/at/image/image_read.h"
+#include "rm-agent/at/session/error_field.h"
 #include "rm-agent/at/session/wait.h"
 #include "rm-agent/at/text/splits.h"
-#include "rm-agent/db/driver.h"
 
 /* A row for each key column of the index $2 in the schema $1: its expression, and the predicate. */
 static const char index_sql[] =
@@ -14,25 +14,6 @@ static const char index_sql[] =
 	" JOIN pg_catalog.pg_index i ON i.indexrelid = c.oid,"
 	" pg_catalog.generate_series(1, i.indnkeyatts) k"
 	" WHERE n.nspname = $1::pg_catalog.text AND c.relname = $2::pg_catalog.text ORDER BY k";
-
-/* One field of the server's last error; empty if it lacks that. */
-static struct bytes error_field(const struct work *w, uint8_t code)
-{
-	struct bytes rest = db_facts(w->at->db).error_fields, utf8;
-
-	while (rest.len > 1) {
-		const size_t len = strnlen((const char *)rest.data, rest.len);
-		const struct bytes text = { rest.data + 1, len - (len > 0) };
-
-		if (rest.data[0] == code)
-			return charset_to_utf8(&w->at->db->charset, w->arena,
-					       text, &utf8) == OK
-				       ? arena_bytes(w->arena, utf8)
-				       : BYTES("");
-		rest = bytes_from(rest, len < rest.len ? len + 1 : len);
-	}
-	return BYTES("");
-}
 
 /* In each language, the detail has "(columns)=(values)". .data NULL: this one has not. */
 static struct bytes reported_values(struct bytes detail)
@@ -98,13 +79,16 @@ static int read_row_by_values(struct work *w, const struct db_result *index,
 /* False if the row cannot be looked up. */
 static bool find_duplicated_row(struct work *w, struct image *rows)
 {
-	const struct value names[] = { { VALUE_TEXT, error_field(w, 's') },
-				       { VALUE_TEXT, error_field(w, 'n') } };
+	const struct value names[] = {
+		{ VALUE_TEXT, error_field(w->at->db, w->arena, 's') },
+		{ VALUE_TEXT, error_field(w->at->db, w->arena, 'n') }
+	};
 	const struct db_stmt stmt = { .sql = bytes_of(index_sql),
 				      .params = names,
 				      .n_params = ARRAY_LEN(names),
 				      .keep = true };
-	const struct bytes values = reported_values(error_field(w, 'D'));
+	const struct bytes values =
+		reported_values(error_field(w->at->db, w->arena, 'D'));
 	struct db_result index;
 	struct splits splits;
 	bool has_looked = false;
@@ -188,7 +172,8 @@ int duplicate_check(struct work *w, uint64_t began_us,
 	    w->target->cat.temporary ||
 	    strcmp(db_error(at->db)->sqlstate, "23505") != 0 ||
 	    !(w->target->cat.partitioned ||
-	      bytes_equal(error_field(w, 't'), w->target->table->name)))
+	      bytes_equal(error_field(w->at->db, w->arena, 't'),
+			  w->target->table->name)))
 		return OK;
 	image_init(&rows, w->arena, w->target->table);
 	if (!find_duplicated_row(w, &rows))

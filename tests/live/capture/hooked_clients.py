@@ -6,6 +6,7 @@ usage: hooked_clients.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NA
 The oracle is the server's statement log. tests/clients/native_cases.py has the packages.
 """
 
+import itertools
 import re
 import sys
 import time
@@ -15,10 +16,12 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from capture_world import Library, Session, check, check_equal, main, threads, until
+from capture_world import Answer, Library, Session, check, check_equal, main, pg_wire, threads, until
 from variant import native_library
 
-SCHEMA = "CREATE TABLE item (id int PRIMARY KEY, n int); INSERT INTO item VALUES (1, 1), (2, 2), (3, 3)"
+SCHEMA = """CREATE TABLE item (id int PRIMARY KEY, n int); INSERT INTO item VALUES (1, 1), (2, 2), (3, 3);
+CREATE TABLE card (id int PRIMARY KEY, code int UNIQUE, n int CHECK (n >= 0),
+                   late int UNIQUE DEFERRABLE INITIALLY DEFERRED)"""
 PROBE = re.compile(r"EXPLAIN|treaty_at\.(?:before_read|after_read|wait_for_locked_rows|note_locking|reads_wait)\(")
 LOCK = "SELECT n FROM item WHERE id = {} FOR UPDATE"
 
@@ -210,6 +213,74 @@ def test_a_plain_read_is_repeated_without_the_hook(w: Any) -> None:
                 check_equal(f"the read {into}", (running.result().state, running.result().rows), expected)
                 run(client, "ROLLBACK")
                 w.finish(xid, "rollback")
+
+
+def race(s: Setup, write: str, attempt: Any, decision: str) -> Any:
+    """The answer to an attempt that meets a holder's write before its local commit."""
+    s.db.root.sql("DELETE FROM card WHERE id < 3; INSERT INTO card VALUES (1, 1, 1, 1), (2, 2, 2, 2)")
+    with closing(s.db.joined(holder := s.w.begin())) as rival:
+        run(rival, "BEGIN", write)
+        running = threads.submit(attempt)
+        await_session(s, running, "wait_event = 'transactionid'")
+        run(rival, "COMMIT")
+    await_session(s, running, "wait_event = 'PgSleep'")
+    s.w.finish(holder, decision)
+    return running.result()
+
+
+def check_errors_wait(s: Setup) -> None:
+    debit = "UPDATE card SET n = n - 1 WHERE id = 1"
+    written = "BEGIN", "UPDATE item SET n = 5 WHERE id = 3"
+    for client, (write, text, state), decision in itertools.product(
+        ("library", "proxy"),
+        (
+            ("UPDATE card SET code = 7 WHERE id = 1", "UPDATE card SET code = 7 WHERE id = 2", "23505"),
+            ("UPDATE card SET late = 7 WHERE id = 1", "UPDATE card SET late = 7 WHERE id = 2", "23505"),
+            (debit, debit, "23514"),
+        ),
+        ("commit", "rollback"),
+    ):
+        with closing(Library(s.db) if client == "library" else Session(s.db.proxied)) as session:
+            for before in (), written, (*written, 'SAVEPOINT "a ""b"')[: 2 if "late" in text else 3]:
+                xid = s.begin(session)
+                run(session, *before)
+
+                def attempt(session: Any = session, text: str = text, commits: bool = bool(before)) -> Any:
+                    answer = session.attempt(text)
+                    return session.attempt("COMMIT") if commits and "late" in text else answer
+
+                expected = state if decision == "commit" else "40001" if before else None
+                check_equal(
+                    f"{client}: {before}, {text}, {decision}", race(s, write, attempt, decision).state, expected
+                )
+                if len(before) == 3:
+                    check_equal("the aborted transaction", session.attempt("SELECT 1").state, "25P02")
+                    run(session, 'ROLLBACK TO "a ""b"')
+                    check_equal("the earlier write", session.attempt("SELECT n FROM item WHERE id = 3").rows, "5")
+                run(session, *["ROLLBACK"] * (bool(before) and "late" not in text))
+                s.w.finish(xid, "rollback")
+    with closing(s.db.joined(xid := s.w.begin())) as session:
+        bound = pg_wire.run("UPDATE card SET n = n - $1 WHERE id = $2", 1, b"\0\0\0\1", types=(0, 23), formats=(0, 1))
+        run(session, *written)
+        answer = race(s, debit, lambda: Answer(session.send(bound + pg_wire.SYNC)), "rollback")
+        check_equal("with parameters", answer.state, "40001")
+    s.w.finish(xid, "rollback")
+
+
+def test_an_error_waits_for_the_holder_that_caused_it(w: Any) -> None:
+    check_errors_wait(s := setup_of(w))
+    with probing(s):
+        check_errors_wait(s)
+
+
+def test_an_error_keeps_a_savepoint_from_before_the_xid(w: Any) -> None:
+    s = setup_of(w)
+    with closing(Session(s.db.proxied)) as session:
+        run(session, "BEGIN", "SAVEPOINT a")
+        xid = s.begin(session)
+        check_equal("the error", session.attempt("INSERT INTO item VALUES (1)").state, "23505")
+        run(session, "ROLLBACK TO a", "ROLLBACK")
+    w.finish(xid, "rollback")
 
 
 if __name__ == "__main__":

@@ -71,9 +71,9 @@ bool cause_rewind(struct treaty_at *at, struct cause *out)
 		const struct bytes text = error_field(at->db, &at->call_arena,
 						      (uint8_t)letters[i]);
 
-		out->fields[i] = (struct value){
-			text.len > 0 ? VALUE_TEXT : VALUE_NULL, text
-		};
+		out->fields[i] =
+			(struct value){ text.len > 0 ? VALUE_TEXT : VALUE_NULL,
+					text };
 	}
 	buf_init(&sql, &at->call_arena.as_mem);
 	put_rewind(&sql, l);

@@ -10,6 +10,9 @@ target_include_directories(transfer_load PRIVATE ${treaty_SOURCE_DIR})
 target_link_libraries(transfer_load PRIVATE treaty PkgConfig::PQ PkgConfig::MYSQL
                                             Threads::Threads)
 
+add_executable(booking_load booking_load.c)
+target_link_libraries(booking_load PRIVATE treaty PkgConfig::MYSQL Threads::Threads)
+
 add_executable(bench_at at_bench.c distance.c)
 target_link_libraries(bench_at PRIVATE fakes live_servers ${TREATY_ALL}
                                        PkgConfig::CMOCKA)
@@ -40,6 +43,7 @@ add_executable(bench_relay ${relay})
 target_link_libraries(bench_relay PRIVATE fakes live_servers ${TREATY_ALL}
                                           PkgConfig::CMOCKA)
 
-add_custom_target(bench DEPENDS treatyd treaty_cli treaty-proxy bare distance transfer_load bench_at bench_rows
-                                bench_bulk bench_bypass bench_caller bench_saga bench_relay archive_fill)
+add_custom_target(bench DEPENDS treatyd treaty_cli treaty-proxy bare distance transfer_load booking_load
+                                bench_at bench_rows bench_bulk bench_bypass bench_caller
+                                bench_saga bench_relay archive_fill)
 add_dependencies(bench extension)

@@ -259,6 +259,8 @@ int image_read(struct treaty_at *at, const struct db_stmt *stmt,
 	return image_read_last(at, t, &r, img);
 }
 
+#define KEPT_ROWS_MAX 8 /* MySQL: a query for so few stays prepared */
+
 /* Rows from.. of the image, by their keys. */
 static int again_stmt(struct treaty_at *at, const struct target *t,
 		      const struct image *of, size_t from, size_t n,
@@ -283,7 +285,9 @@ static int again_stmt(struct treaty_at *at, const struct target *t,
 				 .n_params = n * table->n_key,
 				 .as = t->as,
 				 .n_as = t->n_select,
-				 .keep = n == 1 };
+				 .keep = n == 1 ||
+					 (at->dialect == DIALECT_MYSQL &&
+					  n <= KEPT_ROWS_MAX) };
 	return OK;
 }
 

@@ -42,12 +42,13 @@ struct work {
 	 * caller takes it back and makes one more. */
 	bool locks_gaps;
 	bool uses_defaults; /* to find a plain INSERT's rows, so they must not change */
-	/* For mysql/tally.h: how often the server began the statement again. */
+	/* For mysql/tally.h. */
 	struct {
-		bool counted;
-		struct server_counts before;
-		uint64_t n;
-	} restarts;
+		struct server_counts *deferred; /* a sample's first reading */
+		bool counts_restarts;
+		struct server_counts before_run;
+		uint64_t restarts;
+	} tally;
 	bool *fresh; /* PostgreSQL: which returned rows are new, by place */
 	bool ran;    /* the application's statement has run … */
 	bool failed; /* … and failed by itself, so that it changed nothing */

@@ -3,6 +3,7 @@
 #include "base/decimal.h"
 #include "base/os/clock.h"
 #include "rm-agent/at/protect/protect.h"
+#include "rm-agent/at/resource/id_counter.h"
 #include "rm-agent/db/my/my_stamp.h"
 
 #define SAMPLE_INTERVAL_MS 1000
@@ -174,34 +175,58 @@ static int decide_sample(struct work *w, bool *due)
 	return rc;
 }
 
+static int take_sample(struct work *w, struct server_counts *before)
+{
+	bool due;
+	const int rc = decide_sample(w, &due);
+
+	return rc == OK && due ? read_counters(w, NULL, before) : rc;
+}
+
+/* Whether it has a before image, and only its row triggers can hide a write. */
+static bool hides_only_by_rows(const struct work *w)
+{
+	const struct catalog_table *cat = &w->target->cat;
+
+	return w->st->n_reads == 0 && !cat->temporary &&
+	       !id_counter_is_refill(cat, w->st) &&
+	       (w->st->kind == SQL_UPDATE ||
+		(w->st->kind == SQL_DELETE && !cat->cascades));
+}
+
 int tally_take(struct work *w, struct server_counts *before)
 {
 	struct treaty_at *at = w->at;
-	bool due = at->trust.calls_stored;
-	int rc = OK;
 
 	at->local.trial_updates = 0;
-	w->restarts.counted = false;
-	if (!w->tx || !at_is_checked(at))
+	memset(&w->tally, 0, sizeof w->tally);
+	if (!w->tx || !at_is_checked(at) ||
+	    (work_writes(w) && work_is_trusted(w)))
 		return OK;
-	if (work_writes(w)) {
-		if (work_is_trusted(w))
-			return OK;
-		w->restarts.counted = due;
-		w->restarts.n = 0;
-		if (!due)
-			rc = decide_sample(w, &due);
+	if (at->trust.calls_stored) {
+		w->tally.counts_restarts = work_writes(w);
+		return read_counters(w, NULL, before);
 	}
-	return rc == OK && due ? read_counters(w, NULL, before) : rc;
+	if (!work_writes(w))
+		return OK;
+	if (!hides_only_by_rows(w))
+		return take_sample(w, before);
+	w->tally.deferred = before;
+	return OK;
 }
 
 int tally_before_run(struct work *w)
 {
-	if (!w->restarts.counted)
+	struct server_counts *deferred = w->tally.deferred;
+
+	w->tally.deferred = NULL;
+	if (deferred && w->before.n_rows > 0)
+		return take_sample(w, deferred);
+	if (!w->tally.counts_restarts)
 		return OK;
 	/* The after image's query must not run between the two readings. */
 	w->run->request.behind = NULL;
-	return read_counters(w, NULL, &w->restarts.before);
+	return read_counters(w, NULL, &w->tally.before_run);
 }
 
 int tally_after_run(struct work *w)
@@ -209,13 +234,13 @@ int tally_after_run(struct work *w)
 	struct server_counts added;
 	int rc;
 
-	if (!w->restarts.counted)
+	if (!w->tally.counts_restarts)
 		return OK;
-	rc = read_counters(w, &w->restarts.before, &added);
+	rc = read_counters(w, &w->tally.before_run, &added);
 	/* For a parameter's new type, MySQL prepares again before it begins to execute. */
 	if (rc == OK && added.n[TALLY_EXECUTIONS] > 1)
-		w->restarts.n = smaller(added.n[TALLY_EXECUTIONS] - 1,
-					added.n[TALLY_REPREPARES]);
+		w->tally.restarts = smaller(added.n[TALLY_EXECUTIONS] - 1,
+					    added.n[TALLY_REPREPARES]);
 	return rc;
 }
 
@@ -245,7 +270,8 @@ static bool has_other_statements(const struct work *w,
 			extra_rows ? 0 : added->n[TALLY_REPREPARES];
 
 		expected[own] +=
-			1 + (w->restarts.counted ? w->restarts.n : possible);
+			1 + (w->tally.counts_restarts ? w->tally.restarts
+						      : possible);
 	}
 	for (size_t i = 0; i < ARRAY_LEN(expected); i++)
 		if (added->n[i] > expected[i])

@@ -13,6 +13,7 @@
  *  - SHOW STATUS costs as much as five simple queries. So it is used for statements
  *    that call a stored function, and otherwise once a second for each table and
  *    kind of write. A write that fails the check does not count as that second's.
+ *  - An UPDATE or DELETE whose image is empty fires no trigger, and needs no sample.
  *  - A prepared statement counts again if the server restarts it, as after DDL. For a write
  *    that calls a stored function, two more readings count its own restarts. A sample takes any
  *    new preparation for one, unless the rows show more.

@@ -1,6 +1,7 @@
 #include "rm-agent/at/resource/undoing.h"
 
 #include "base/os/clock.h"
+#include "rm-agent/at/resource/reach.h"
 #include "rm-agent/db/my/my_stamp.h"
 
 /*
@@ -9,11 +10,35 @@
  * that a description which was loaded since is still true. No time limit is involved.
  */
 
-/* A stamp misses the renaming of a child's column, which a cascade needs. A description with a
- * reason may depend on this user's privileges. */
+/* A description with any other reason may depend on this user's privileges. */
 static bool may_keep(const struct catalog_table *t)
 {
-	return t->n_reasons == 0 && !t->unseen && !t->cascades;
+	for (size_t i = 0; i < t->n_reasons; i++)
+		if (t->reasons[i].code != CATALOG_WHY_CASCADE &&
+		    t->reasons[i].code != CATALOG_WHY_UPDATE_CASCADE)
+			return false;
+	return !t->unseen;
+}
+
+/* A parent's stamp misses the renaming of a child's column, which a cascade needs. So this
+ * moves *since_us to the latest stamp of those children, or to 0 if one is broken. */
+static int stamp_children(struct undoing *u, const struct catalog_table *t,
+			  uint64_t *since_us)
+{
+	int rc = OK;
+
+	for (size_t i = 0; rc == OK && *since_us && i < t->n_links; i++) {
+		const struct catalog_link *l = &t->links[i];
+		uint64_t child_us;
+
+		if (!cascade_follows(l))
+			continue;
+		rc = my_stamp_table(u->db, l->schema, l->name, false, &u->arena,
+				    &child_us);
+		if (!child_us || child_us > *since_us)
+			*since_us = child_us;
+	}
+	return rc;
 }
 
 /* *out is a reference, also after a failure. */
@@ -33,10 +58,11 @@ static int load_shape(struct undoing *u, const struct table *was,
 		       : E_NOMEM;
 }
 
-/* Sets *loaded unless the cache had it. */
+/* Sets *loaded unless the cache had it. At began_us, no query had read the catalog yet. */
 static int find_shape(struct undoing *u, size_t table, uint64_t since_us,
-		      bool *loaded)
+		      uint64_t began_us, bool *loaded)
 {
+	uint64_t all_since_us = since_us;
 	const struct table *was = u->record.tables[table];
 	struct shared_facts facts;
 	struct buf key;
@@ -49,15 +75,21 @@ static int find_shape(struct undoing *u, size_t table, uint64_t since_us,
 	if (buf_error(&key) != OK)
 		return E_NOMEM;
 	facts = shared_catalog_get(&u->r->catalog, buf_bytes(&key));
-	if (facts.table && since_us && since_us / 1000 < facts.true_ms) {
+	rc = facts.table ? stamp_children(u, &facts.table->cat, &all_since_us)
+			 : OK;
+	if (rc != OK || (facts.table && all_since_us &&
+			 all_since_us / 1000 < facts.true_ms)) {
 		u->shapes[table] = facts.table;
-		return OK;
+		return rc;
 	}
 	shared_table_release(facts.table);
 	*loaded = true;
 	rc = load_shape(u, was, &u->shapes[table]);
 	facts = (struct shared_facts){ .table = u->shapes[table],
 				       .true_ms = clock_ms() };
+	/* No lock has kept the children from changing during the load. */
+	if (rc == OK && facts.table->cat.cascades)
+		facts.true_ms = began_us / 1000;
 	if (rc == OK && since_us && may_keep(&facts.table->cat))
 		shared_catalog_put(&u->r->catalog, buf_bytes(&key), &facts);
 	return rc == E_NOTFOUND ? OK : rc;
@@ -95,7 +127,7 @@ int shapes_load(struct undoing *u, struct catalog_table *out)
 		changed |= since_us[i] >= began_us;
 	}
 	for (size_t i = 0; rc == OK && i < n; i++) {
-		rc = find_shape(u, i, since_us[i], &changed);
+		rc = find_shape(u, i, since_us[i], began_us, &changed);
 		if (rc == OK)
 			out[i] = u->shapes[i]->cat;
 	}

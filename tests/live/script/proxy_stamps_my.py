@@ -114,6 +114,17 @@ def check_refused(table: str, client: Client, text: str) -> None:
     check_equal(f"{table} after the refusal", contents(table), before)
 
 
+def check_outsider_stays(table: str, xid: str, *texts: str) -> None:
+    """The texts give the transaction's new row a child, which its rollback must not delete."""
+    run(admin, table, *texts)
+    w.tc.decide(xid, "rollback")
+    until("the rollback hangs", lambda: w.tc.status(xid) == "RollbackFailed")
+    check_equal("the outsider's row stays", len(contents(table)[1]), 2)
+    run(admin, table, "DELETE FROM {0}_child")
+    w.tc.api(f"transactions/{xid}/retry", {"reason": "test"})
+    until("it ends", lambda: w.tc.status(xid) == "Rollbacked")
+
+
 def the_server_prepares_again_after_each_kind_of_ddl() -> None:
     """What rm-agent/db/my/my_stamp.h assumes, without Treaty."""
     create("s")
@@ -237,15 +248,24 @@ def a_rollback_notices_ddl() -> None:
     check_undone("widened", one["widened"], DELETE, "UPDATE {0} SET n = '8'")
 
     for checks, (table, client) in zip((1, 0), clients.items(), strict=True):
-        xid = begin({table: client}, INSERT)
-        run(admin, table, "INSERT INTO {0}_child SELECT 2, max(id) FROM {0}")
-        run(admin, table, f"SET foreign_key_checks = {checks}", CASCADE, "SET foreign_key_checks = 1")
-        w.tc.decide(xid, "rollback")
-        until("the rollback hangs", lambda xid=xid: w.tc.status(xid) == "RollbackFailed")
-        check_equal("the outsider's row stays", len(contents(table)[1]), 2)
-        run(admin, table, "DELETE FROM {0}_child")
-        w.tc.api(f"transactions/{xid}/retry", {"reason": "test"})
-        until("it ends", lambda xid=xid: w.tc.status(xid) == "Rollbacked")
+        child = "INSERT INTO {0}_child SELECT 2, max(id) FROM {0}"
+        ddl = f"SET foreign_key_checks = {checks}", CASCADE, "SET foreign_key_checks = 1"
+        check_outsider_stays(table, begin({table: client}, INSERT), child, *ddl)
+
+
+def a_rollback_notices_ddl_on_the_child_of_a_cascade() -> None:
+    create("elder")
+    run(admin, "elder", CASCADE)
+    rely_on_stamps(one := {"elder": Client(PROXIED)}, INSERT, UPDATE)
+    # Under its old name, the column of the foreign key would show no child.
+    admin.run("ALTER TABLE elder_child RENAME COLUMN t TO up", "ALTER TABLE elder_child ADD t int")
+    check_outsider_stays("elder", begin(one, INSERT), "INSERT INTO {0}_child SELECT 2, max(id), 0 FROM {0}")
+    rely_on_stamps(one, INSERT, UPDATE)
+
+
+def writes_to_no_row_need_no_counters() -> None:
+    create("missed")
+    rely_on_stamps({"missed": Client(PROXIED)}, "UPDATE {0} SET n = 1 WHERE id = 0", "DELETE FROM {0} WHERE id = 0")
 
 
 def a_rollback_keeps_no_type_of_an_earlier_value() -> None:
@@ -276,6 +296,8 @@ CASES = [
     triggers_foreign_keys_and_grants_are_noticed_within_a_second,
     rare_statements_need_no_catalog,
     a_rollback_notices_ddl,
+    a_rollback_notices_ddl_on_the_child_of_a_cascade,
+    writes_to_no_row_need_no_counters,
     a_rollback_keeps_no_type_of_an_earlier_value,
 ]
 print("MySQL", VERSION, flush=True)

@@ -84,6 +84,7 @@ static const struct field fields[] = {
 	[68] = { KIND_FLAG, offsetof(struct msg, undo_precedes_begin) },
 	[69] = { KIND_FLAG, offsetof(struct msg, needs_receipt) },
 	[70] = { KIND_BYTES, offsetof(struct msg, receipts) },
+	[71] = { KIND_BYTES, offsetof(struct msg, marks) },
 };
 
 static const char *const names[] = {

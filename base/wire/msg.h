@@ -172,6 +172,7 @@ struct msg {
 	bool undo_precedes_begin;
 	bool needs_receipt;    /* WORK */
 	struct bytes receipts; /* COMMIT */
+	struct bytes marks;    /* REGISTER: base/wire/marks.h */
 	struct bytes leader;   /* BYE of a standby: the address to go to */
 
 	const uint64_t *schedule_ms; /* one field of 8 bytes for each */

@@ -258,6 +258,7 @@ struct request {
 	bool remaining;                /* CANCEL: see "Messages" */
 	struct bytes application_data; /* REGISTER; REPORT: replaces, if any */
 	struct bytes sql;              /* REGISTER: wire/sql_summary.h */
+	struct bytes marks;            /* REGISTER: base/wire/marks.h */
 	/* REGISTER: the asker's own number for this branch. The same number on
 	 * the same xid again is the same branch: the answer is repeated. */
 	uint64_t client_key;
@@ -265,6 +266,15 @@ struct request {
 	size_t n_lock_keys;
 	size_t n_shared_keys; /* so many at their end are wanted shared */
 	struct queue_request queue;
+	/* The core's own notes about a request that it handles again; see scan.h. */
+	struct {
+		uint64_t
+			horizon; /* LOCK_CHECK: the serial of the next branch's marks */
+		uint64_t since_us;
+		size_t awaited; /* the place of the scan whose holder it waits for */
+		bool has_waited;
+		bool was_paused; /* REGISTER */
+	} scan;
 	uint64_t wait_ms; /* for locks; COMMIT, ROLLBACK: for phase two */
 	/* COMMIT, ROLLBACK: .wait_ms ends early once no branch is on its first attempt,
 	 * because each open one has failed, has no peer, or waits for such a one. */

@@ -161,8 +161,8 @@ static void note_states_between_branches(struct core *c, const struct gtx *g)
 		const struct lock_set *set = b->locks;
 
 		/* Under capture, readers wait in the database. */
-		if (!set || set->n == set->n_shared || b->mode != MODE_AT ||
-		    branch_is_captured(b))
+		if (!set || (set->n == set->n_shared && !set->marks) ||
+		    b->mode != MODE_AT || branch_is_captured(b))
 			continue;
 		for (size_t i = 0; i < set->n - set->n_shared; i++) {
 			const struct lock *l = lock_set_at(set, i);

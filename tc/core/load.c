@@ -194,7 +194,8 @@ static int take_record(struct core *c, struct branch *b,
 	if (r->n_lock_keys == 0)
 		return OK;
 	if (lock_set_new(&b->locks, &c->locks, r->lock_keys, r->n_lock_keys,
-			 r->n_shared_keys) != OK)
+			 r->n_shared_keys) != OK ||
+	    lock_set_mark(b->locks, &c->locks, BYTES("")) != OK)
 		return E_NOMEM;
 	return lock_set_label(b->locks, &c->locks, r->lock_keys, r->n_lock_keys,
 			      r->key_labels, UINT64_MAX);

@@ -644,6 +644,7 @@ static const size_t texts[] = {
 	offsetof(struct request, participant),
 	offsetof(struct request, application_data),
 	offsetof(struct request, sql),
+	offsetof(struct request, marks),
 	offsetof(struct request, text),
 	offsetof(struct request, reason),
 	offsetof(struct request, version),

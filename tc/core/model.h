@@ -272,6 +272,24 @@ struct held_commit {
 	struct request *rq; /* owned */
 };
 
+#define SCAN_GATES_MAX 16
+
+/* See scan.h. */
+struct scan_gate {
+	struct bytes scan; /* its key; owned */
+	uint64_t until_ms, overtaken_ms;
+	uint64_t owner, owner_name; /* a transaction's number, and a hash */
+};
+
+/* A registration that waits at a gate. Its timer looks whether the gate has opened. */
+struct paused_branch {
+	struct list node;
+	struct timer timer;
+	uint64_t gtx, until_ms;
+	const struct scan_gate *gate;
+	struct request *rq; /* owned */
+};
+
 /* A request that waits for numbers. */
 struct parked {
 	struct list node;
@@ -350,6 +368,10 @@ struct core {
 	struct map client_keys; /* see branch_of_key() */
 	struct undo_times undo_times;
 	struct split_times split_times;
+	struct mark_summary mark_summary;
+	struct scan_gate gates[SCAN_GATES_MAX];
+	struct list paused;
+	size_t n_paused;
 	struct lock_table locks;
 	struct peers peers;
 	struct tombs tombs;

@@ -12,6 +12,8 @@ MUST_CHECK int handle_register(struct core *c, const struct request *rq);
 /* The same in this transaction, which need not be on the roll yet. */
 MUST_CHECK int register_in(struct core *c, struct gtx *g,
 			   const struct request *rq);
+/* At the timer of a registration that a gate has paused (scan.h). */
+MUST_CHECK int register_resume(struct core *c, struct paused_branch *p);
 MUST_CHECK int handle_lock_check(struct core *c, const struct request *rq);
 MUST_CHECK int unit_grant(struct core *c);
 MUST_CHECK int unit_refused(struct core *c);

@@ -30,7 +30,7 @@
 			&(m)->subscriber, &(m)->sql, &(m)->error_name,         \
 			&(m)->service, &(m)->method, &(m)->key_id,             \
 			&(m)->message_key, &(m)->leader, &(m)->label,          \
-			&(m)->receipts                                         \
+			&(m)->receipts, &(m)->marks                            \
 	}
 #define MSG_FLAGS(m)                                                           \
 	{                                                                      \

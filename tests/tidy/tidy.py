@@ -16,7 +16,7 @@ from concurrent import futures
 # Who may include from where. The longest key, a folder or a file, wins.
 # FOLDER/* stands for the headers in that folder itself, without its subfolders.
 # "base" leaves out the parts of base/ that have a key: they link further libraries.
-CORE = ["tc/core/*", "tc/core/parts", "base"]
+CORE = ["tc/core/*", "tc/core/parts", "tc/core/scan", "base"]
 CORE_API = ["tc/core/inspect/core_causes.h",
             "tc/core/core.h", "tc/core/core_request.h", "tc/core/core_view.h",
             "tc/core/config.h", "tc/core/parts"]
@@ -54,6 +54,7 @@ ARROW = {
     "tc/core/parts/prepared.c": ["base/wire/xa_gid.h", "tc/core/parts", "base"],
     "tc/core/dispatch.c": ["base/wire/orphan.h", *CORE],
     # tables that know no struct core, only what the contract is made of
+    "tc/core/parts/lock_marks.h": ["base/wire/marks.h", "tc/core/parts", "base"],
     "tc/core/parts": ["tc/core/parts", "tc/core/core.h", "tc/saga", "base"],
     # a back end sees the store's top level, which sees no back end
     "tc/store": STORE_TOP,
@@ -132,6 +133,7 @@ IMPURE_HEADERS = {
 }
 PURE = {  # folder: (library, further symbols that it may want)
     "tc/core": ("tc/core/libtc_core.a", r"saga_\w+|sql_summary_read|xa_gid_\w+|row_name_has_table|"
+                                        r"mark_(of|about)_\w+|scan_(key|next)_\w+|"
                                         r"wait_(row|verdict|reason|victim)_\w+"),
     "tc/saga": ("tc/saga/libtc_saga.a", r"$^"),
     "tc/auth": ("tc/auth/libtc_auth.a",

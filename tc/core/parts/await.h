@@ -23,6 +23,7 @@ enum timer_kind {
 	TIMER_COMMIT,
 	TIMER_QUEUE,
 	TIMER_DATABASE,
+	TIMER_PAUSE,
 };
 
 struct timer {

@@ -11,6 +11,9 @@
  * nothing of it. The late key may have been checked at any time, so a transaction remembers the
  * keys that it has read.
  *
+ * A scan (base/wire/marks.h) counts as the marks of one of its groups. A mark stands for many rows, so
+ * it is a pair by itself if two branches have it.
+ *
  * As in undo_times.h, a collision can make a time later, but never earlier.
  *
  * Pure. All zero is empty.
@@ -19,7 +22,9 @@
 #include "tc/core/parts/lock_table.h"
 
 struct split_times {
-	uint64_t early_us[UNDO_TIME_SLOTS], late_us[UNDO_TIME_SLOTS];
+	/* For keys, and then for marks, which are many more. */
+	uint64_t early_us[2][UNDO_TIME_SLOTS], late_us[2][UNDO_TIME_SLOTS];
+	uint64_t twice_us[UNDO_TIME_SLOTS]; /* of marks */
 };
 
 /* The two latest times of some keys, so that one key can be left out. */

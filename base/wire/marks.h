@@ -1,0 +1,50 @@
+#ifndef BASE_WIRE_MARKS_H
+#define BASE_WIRE_MARKS_H
+
+/*
+ * Marks: hashes that say what a branch has changed, for readers that name no key. They lock
+ * nothing and are not stored. rm-agent/at/mysql/scans.h has the argument.
+ *
+ *   mark                 a branch has it if                      made by
+ *   of a server          it has changed a row there              treatyd, from its lock keys
+ *   of a table           likewise                                treatyd
+ *   MARK_SEATA           likewise, on Seata's client; its table  treatyd
+ *                        is named without the schema
+ *   MARK_DESCRIBED       it has the next three for that table    the agent
+ *   of a value           an image has the value in that column   the agent
+ *   of a column          … has a value there without a mark      the agent
+ *   MARK_SHAPE + 2i + b  bit i of a hash of the table's columns  the agent
+ *                        is b
+ *   MARK_UNDESCRIBED     it has changed the table, but lacks     treatyd
+ *                        MARK_DESCRIBED: it is too large, or an
+ *                        older agent's, or was loaded from the store
+ *
+ * A scan is a list of groups of marks. It meets a branch that has a mark of each group.
+ * A lock check names a scan by a shared key, which an older treatyd finds free.
+ *
+ * Pure.
+ */
+
+#include "base/buf.h"
+
+#define MARKS_MAX 4096 /* that a branch sends, and that a scan has */
+
+enum { MARK_DESCRIBED = 1, MARK_UNDESCRIBED, MARK_SEATA, MARK_SHAPE };
+
+/* The same for all resources that agree up to their last slash. */
+uint64_t mark_of_server(struct bytes resource);
+/* `table` is as lock keys name it. The case of tables and columns does not count. */
+uint64_t mark_of_table(struct bytes resource, struct bytes table);
+uint64_t mark_about_table(uint64_t table, unsigned kind);
+uint64_t mark_of_column(uint64_t table, struct bytes column);
+uint64_t mark_of_value(uint64_t column, struct bytes value);
+
+/* `groups` has each group by buf_put_bytes(), and that each mark by buf_put_u64(). */
+void scan_key_put(struct buf *out, struct bytes resource, struct bytes groups);
+/* False if the key is no scan's. */
+bool scan_key_parse(struct bytes key, struct reader *groups);
+/* False at the end. */
+bool scan_next_group(struct reader *groups, struct reader *marks);
+bool scan_next_mark(struct reader *marks, uint64_t *mark);
+
+#endif

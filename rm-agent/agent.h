@@ -154,6 +154,7 @@ struct agent_branch {
 	/* So many at the end of .lock_keys others may hold at the same time, if
 	 * they want them shared, too. */
 	size_t n_shared_keys;
+	struct bytes marks;       /* base/wire/marks.h; may be empty */
 	struct bytes key_labels;  /* base/key_labels.h; may be empty */
 	struct bytes application; /* whose it is; empty: this program's own */
 	struct bytes application_data;

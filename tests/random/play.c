@@ -2,6 +2,7 @@
 
 #include "base/hash.h"
 #include "base/myclient/myclient.h"
+#include "base/os/clock.h"
 #include "tests/random/bound.h"
 
 #include <sqlite3.h>
@@ -137,8 +138,13 @@ static void play_treaty(struct round *r)
 		/* The database's own locks would stop the next one. */
 		if (!sides_rollback(s, step->who))
 			differ(r, PLAY_ANSWER);
-		if (c->globals[g].early && is_last_of_global(c, i))
+		if (c->globals[g].early && is_last_of_global(c, i)) {
 			end_global(r, g);
+			/* The agent knows the time of a rollback only to within treatyd's latency. */
+			if (c->dialect == DIALECT_MYSQL &&
+			    !c->globals[g].commit)
+				clock_sleep_ms(20);
+		}
 		note_numbers(r, i);
 	}
 	for (unsigned i = 0; i < c->n_globals; i++)

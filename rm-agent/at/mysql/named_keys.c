@@ -1,12 +1,16 @@
 #include "rm-agent/at/mysql/named_keys.h"
 
 #include "base/bytes.h"
+#include "base/common_key.h"
 #include "base/decimal.h"
 #include "base/hex.h"
 #include "base/utf8.h"
 #include "rm-agent/at/image/side_read.h"
 #include "rm-agent/at/image/value_key.h"
+#include "rm-agent/at/mysql/scans.h"
 #include "rm-agent/at/mysql/snapshot.h"
+#include "rm-agent/at/read/lock_rows.h"
+#include "rm-agent/at/session/scan_keys.h"
 #include "rm-agent/at/text/equalities.h"
 #include "rm-agent/at/text/splits.h"
 #include "rm-agent/db/driver.h"
@@ -56,21 +60,27 @@ static const struct value *named_row(const struct named_key *k, size_t i)
 	       i * k->n_columns;
 }
 
-/* Without work.run, parameters are NULL. */
 static struct value given_value(const struct work *w, const struct equality *e)
 {
-	struct value v = { VALUE_BYTES, e->text };
+	const struct value v = scans_given_value(w, e);
 
-	if (e->simple == SQL_PARAM)
-		return w->run && e->param < w->run->n_params
-			       ? w->run->params[e->param]
-			       : (struct value){ 0 };
-	/* The statement's text has been converted as a whole. */
-	if (e->simple != SQL_BYTES &&
-	    (!e->is_binary || charset_from_utf8(&w->at->db->charset, w->arena,
-						e->text, &v.data) != OK))
-		return (struct value){ VALUE_TEXT, e->text };
-	return v;
+	return e->simple == SQL_NUMBER ? (struct value){ VALUE_TEXT, v.data }
+				       : v;
+}
+
+/* Whether the rows that equal the value all have the key that it converts to. */
+static bool names_one_value(const struct work *w, size_t column,
+			    const struct equality *e)
+{
+	const struct column *c = &w->target->table->columns[column];
+	const enum value_type type = scans_given_value(w, e).type;
+
+	if (type == VALUE_NULL) /* for <=> */
+		return false;
+	if (c->class == VALUE_TEXT || c->class == VALUE_BYTES)
+		return (type == VALUE_TEXT || type == VALUE_BYTES) &&
+		       !bytes_starts(c->type, "set(");
+	return e->simple != SQL_BYTES || c->class == VALUE_BIT;
 }
 
 /* Adds each combination of the columns' values. Values of one (a, b) row go together. */
@@ -87,9 +97,13 @@ static int combine_values(const struct work *w, const struct equalities *e,
 		if (!given[c])
 			return at_no_memory(w->at);
 		for (size_t i = 0; i < e->n; i++)
-			if (work_find_column(w, e->items[i].column) ==
-			    k->columns[c])
+			if (!e->items[i].is_partial &&
+			    work_find_column(w, e->items[i].column) ==
+				    k->columns[c])
 				given[c][n[c]++] = &e->items[i];
+		for (size_t i = 0; i < n[c]; i++)
+			if (!names_one_value(w, k->columns[c], given[c][i]))
+				return OK;
 		if (n[c] == 0)
 			return OK;
 		step[c] = total;
@@ -119,14 +133,24 @@ static int combine_values(const struct work *w, const struct equalities *e,
 	return OK;
 }
 
-/* Leaves work.target NULL if no global transaction can hold a row of the table by its key. */
-static int load_keyed_target(struct work *w, const struct sql_table *table)
+static bool is_system_schema(struct bytes schema)
+{
+	return sql_same_name(SQL_MYSQL, schema, BYTES("information_schema")) ||
+	       sql_same_name(SQL_MYSQL, schema, BYTES("performance_schema")) ||
+	       sql_same_name(SQL_MYSQL, schema, BYTES("sys"));
+}
+
+/* Leaves work.target NULL if no global transaction can hold a row of the table. */
+static int load_read_target(struct work *w, const struct sql_table *table)
 {
 	struct treaty_at *at = w->at;
 	bool same;
-	int rc = at_attach(at);
+	int rc;
 
 	w->target = NULL;
+	if (table->name.text.len == 0 || is_system_schema(table->schema.text))
+		return OK;
+	rc = at_attach(at);
 	if (rc == E_UNSUPPORTED) { /* the proxy does not serve this database */
 		at_error_clear(at);
 		return OK;
@@ -145,8 +169,16 @@ static int load_keyed_target(struct work *w, const struct sql_table *table)
 		if (rc != OK)
 			return at_fail_db(at, rc, "reading the catalog");
 	} while ((rc = description_check_expiry(w)) == E_AGAIN);
-	if (rc != OK || w->target->cat.temporary ||
-	    w->target->table->n_key == 0)
+	if (rc != OK || w->target->cat.temporary)
+		w->target = NULL;
+	return rc;
+}
+
+static int load_keyed_target(struct work *w, const struct sql_table *table)
+{
+	const int rc = load_read_target(w, table);
+
+	if (w->target && w->target->table->n_key == 0)
 		w->target = NULL;
 	return rc;
 }
@@ -158,15 +190,14 @@ static int find_named_key(struct work *w, struct equalities *e,
 	int rc;
 
 	k->n_rows = 0;
+	w->target = NULL;
 	equalities_find(e, table);
 	if (e->error != OK)
 		return at_no_memory(w->at);
-	if (e->n == 0 || sql_same_name(SQL_MYSQL, table->schema.text,
-				       BYTES("information_schema")))
-		return OK;
-	rc = load_keyed_target(w, table);
-	for (size_t i = 0; rc == OK && w->target && k->n_rows == 0 &&
-			   i <= w->target->cat.n_uniques;
+	rc = load_read_target(w, table);
+	for (size_t i = 0;
+	     rc == OK && w->target && w->target->table->n_key > 0 &&
+	     k->n_rows == 0 && i <= w->target->cat.n_uniques;
 	     i++) {
 		named_key_init(k, w, i);
 		if (k->n_columns <= KEY_PARTS_MAX)
@@ -176,23 +207,26 @@ static int find_named_key(struct work *w, struct equalities *e,
 }
 
 int named_keys_detect(struct treaty_at *at, const struct sql_statement *st,
-		      bool *names)
+		      bool *is_read)
 {
 	struct work w = { .at = at,
 			  .tx = at->link.current(at->link.ctx),
 			  .script = st->script,
 			  .st = st,
 			  .arena = &at->call_arena };
-	struct named_key k = { 0 };
-	struct equalities e;
 	int rc = OK;
 
-	equalities_init(&e, st, &at->scripts.options, w.arena);
-	for (size_t i = 0; rc == OK && k.n_rows == 0 && i < st->n_reads; i++)
-		rc = find_named_key(&w, &e, &st->reads[i], &k);
-	equalities_fini(&e);
-	*names |= k.n_rows > 0;
-	return rc;
+	for (size_t i = 0; rc == OK && !w.target && i < st->n_reads; i++)
+		rc = load_read_target(&w, &st->reads[i]);
+	*is_read |= w.target != NULL;
+	if (rc != OK || w.target || !scans_has_reading_call(at, st))
+		return rc;
+	rc = at_attach(at);
+	*is_read |= rc == OK;
+	if (rc != E_UNSUPPORTED)
+		return rc;
+	at_error_clear(at); /* the proxy does not serve this database */
+	return OK;
 }
 
 /* ---- their lock keys ---- */
@@ -439,6 +473,45 @@ static int add_lock_key(struct work *w, const struct named_key *k,
 				  SPAN(table->name), err_name(rc));
 }
 
+/* Seata's clients lock only primary keys, as Java prints them. That is plain for integers. */
+static int add_seata_keys(struct work *w, const struct named_key *k,
+			  struct lock_keys *keys)
+{
+	const struct table *t = w->target->table;
+	struct value *values;
+	struct table_marks marks;
+	struct buf key;
+	int rc = scan_keys_find_table(keys, t->schema, t->name, &marks);
+
+	if (rc != OK || !marks.seata)
+		return rc;
+	if (k->foreign || needs_lookup(t, k))
+		return scan_keys_add_any(keys, &marks.seata, 1);
+	values = arena_array(w->arena, t->n_columns, sizeof *values);
+	buf_init(&key, &w->arena->as_mem);
+	common_key_table(&key, keys->resource, t->name);
+	rc = values && buf_error(&key) == OK
+		     ? lock_keys_add_in(keys, t->schema, buf_bytes(&key), true)
+		     : E_NOMEM;
+	for (size_t i = 0; rc == OK && i < k->n_rows; i++) {
+		bool is_whole;
+
+		for (size_t c = 0; c < k->n_columns; c++)
+			values[k->columns[c]] =
+				(struct value){ VALUE_INT,
+						named_row(k, i)[c].data };
+		buf_clear(&key);
+		rc = lock_keys_put_common(&key, keys->resource, t,
+					  &(struct row){ .values = values },
+					  &is_whole);
+		if (rc == OK)
+			rc = is_whole ? scan_keys_add_any(keys, &marks.seata, 1)
+				      : lock_keys_add_in(keys, t->schema,
+							 buf_bytes(&key), true);
+	}
+	return rc;
+}
+
 static int add_named_key(struct work *w, const struct named_key *k,
 			 struct lock_keys *keys)
 {
@@ -449,7 +522,8 @@ static int add_named_key(struct work *w, const struct named_key *k,
 	struct named_key primary;
 	int rc = OK;
 
-	if (buf_error(&k->values) != OK)
+	if (buf_error(&k->values) != OK ||
+	    (k->n_rows > 0 && add_seata_keys(w, k, keys) != OK))
 		return at_no_memory(w->at);
 	if (!needs_lookup(w->target->table, k)) {
 		for (size_t i = 0; rc == OK && i < k->n_rows; i++)
@@ -757,47 +831,150 @@ static int add_written_keys(struct work *w, struct equalities *e,
 	return rc;
 }
 
+/* ---- the whole statement ---- */
+
+static struct work work_beside(const struct work *statement)
+{
+	return (struct work){ .at = statement->at,
+			      .tx = statement->tx,
+			      .script = statement->script,
+			      .st = statement->st,
+			      .run = statement->run,
+			      .arena = &statement->at->call_arena };
+}
+
+static size_t count_tables(const struct sql_statement *st)
+{
+	return st->n_reads + (st->kind == SQL_UPDATE || st->kind == SQL_DELETE);
+}
+
+/* Whether a subquery locks the table with SKIP LOCKED, as a job queue's write does. */
+static bool is_skipped(const struct sql_statement *st,
+		       const struct sql_table *table)
+{
+	for (size_t q = 0; q < st->n_lockers; q++) {
+		const struct sql_statement *locker = &st->lockers[q];
+
+		for (size_t i = 0;
+		     lock_rows_skips(locker) && i < locker->n_locked; i++)
+			if (sql_same_name(SQL_MYSQL,
+					  locker->locked[i].name.text,
+					  table->name.text))
+				return true;
+	}
+	return false;
+}
+
+/* Adds the keys of the tables that have more than `n_locked` named rows, and notes the scans. */
+static int add_tables(struct work *w, struct equalities *e, struct scans *scans,
+		      uint64_t n_locked, bool scans_target)
+{
+	const struct sql_statement *st = w->st;
+	const size_t n_tables = count_tables(st);
+	int rc = OK;
+
+	for (size_t i = 0; rc == OK && i < n_tables; i++) {
+		const struct sql_table *table =
+			i < st->n_reads ? &st->reads[i] : &st->target;
+		struct named_key k;
+
+		rc = find_named_key(w, e, table, &k);
+		if (rc != OK || !w->target)
+			continue;
+		/* SKIP LOCKED is told to leave undecided rows out. */
+		if ((k.n_rows == 0 || n_tables > 1) && !lock_rows_skips(st) &&
+		    !is_skipped(st, table))
+			rc = scans_note_table(scans, w, table, e, k.n_rows > 0);
+		if (rc == OK && scans_target && table == &st->target &&
+		    scan_keys_add_table(scans->keys, w->target->table->schema,
+					w->target->table->name) != OK)
+			rc = at_no_memory(w->at);
+		if (rc == OK && k.n_rows > n_locked)
+			rc = add_named_key(w, &k, scans->keys);
+	}
+	return rc;
+}
+
+int named_keys_collect_early(const struct work *statement,
+			     struct statement_check *check)
+{
+	struct work w = work_beside(statement);
+	struct lock_keys keys = { 0 };
+	struct equalities e;
+	struct scans scans;
+	int rc;
+
+	if (!scans_need_early_joins(&w))
+		return OK;
+	equalities_init(&e, w.st, &w.at->scripts.options, w.arena);
+	rc = local_lock_keys(w.at, w.arena, &keys) == OK
+		     ? scans_init(&scans, &w, count_tables(w.st), &keys)
+		     : at_no_memory(w.at);
+	if (rc == OK)
+		rc = add_tables(&w, &e, &scans, UINT64_MAX, false);
+	if (rc == OK)
+		rc = scans_add_noted(&scans, &w, true);
+	check->early_keys = keys.keys;
+	check->n_early_keys = keys.n;
+	lock_keys_fini(&keys);
+	equalities_fini(&e);
+	return rc;
+}
+
+/* In autocommit, the branch locks the rows of a conflict clause before the answer. */
+static bool has_met_rows(const struct work *statement)
+{
+	const struct sql_statement *st = statement->st;
+
+	return statement->failed
+		       ? st->kind == SQL_REPLACE ||
+				 (st->kind == SQL_INSERT &&
+				  (st->n_upserts > 0 ||
+				   statement->class == DB_CONSTRAINT))
+		       : st->kind == SQL_INSERT &&
+				 ((statement->before.n_rows > 0 &&
+				   local_is_open(statement->at)) ||
+				  (st->on_conflict == SQL_CONFLICT_IGNORE &&
+				   statement->done.warnings > 0));
+}
+
 int named_keys_collect(const struct work *statement, uint64_t n_locked,
-		       bool *is_unnamed)
+		       struct statement_check *check)
 {
 	struct treaty_at *at = statement->at;
 	const struct sql_statement *st = statement->st;
-	struct work w = { .at = at,
-			  .tx = statement->tx,
-			  .script = statement->script,
-			  .st = st,
-			  .run = statement->run,
-			  .arena = &at->call_arena };
-	const size_t n_tables = st->n_reads + (st->kind == SQL_UPDATE ||
-					       st->kind == SQL_DELETE);
-	/* In autocommit, the branch locks the rows of a conflict clause before the answer. */
-	const bool met_rows =
-		statement->failed
-			? st->kind == SQL_REPLACE ||
-				  (st->kind == SQL_INSERT &&
-				   (st->n_upserts > 0 ||
-				    statement->class == DB_CONSTRAINT))
-			: st->kind == SQL_INSERT &&
-				  ((statement->before.n_rows > 0 &&
-				    local_is_open(at)) ||
-				   (st->on_conflict == SQL_CONFLICT_IGNORE &&
-				    statement->done.warnings > 0));
+	struct work w = work_beside(statement);
+	const size_t n_tables = count_tables(st);
+	const bool writes = work_writes(statement);
+	const bool fires =
+		writes && scans_has_reading_trigger(statement->target);
+	/* IGNORE may have skipped a row for a duplicate of a value that nothing names. */
+	const bool skips_duplicates = st->kind == SQL_UPDATE &&
+				      st->on_conflict == SQL_CONFLICT_IGNORE &&
+				      statement->done.warnings > 0;
+	const bool met_rows = has_met_rows(statement);
 	const int error = statement->failed ? db_error(at->db)->native : 0;
+	struct scans scans = { 0 };
 	struct duplicate duplicate;
-	const bool is_duplicate = is_unnamed && statement->failed &&
-				  read_duplicate(&w, &duplicate);
+	const bool is_duplicate =
+		writes && statement->failed && read_duplicate(&w, &duplicate);
 	struct lock_keys keys = { 0 };
 	struct equalities e;
 	int rc;
 
 	at->local.n_keys = 0;
-	if (n_tables == 0 && !met_rows && !is_duplicate)
+	if (n_tables == 0 && !met_rows && !is_duplicate && !fires &&
+	    !scans_has_reading_call(at, st))
 		return OK;
 	if (n_tables > 1 || st->kind == SQL_INSERT || st->kind == SQL_REPLACE)
 		n_locked = 0;
 	equalities_init(&e, st, &at->scripts.options, w.arena);
-	rc = local_lock_keys(at, w.arena, &keys) == OK ? OK : at_no_memory(at);
+	rc = local_lock_keys(at, w.arena, &keys) == OK
+		     ? scans_init(&scans, &w, n_tables, &keys)
+		     : at_no_memory(at);
 	/* First, because a lookup may replace the statement's target. */
+	if (rc == OK && fires)
+		rc = scans_add_triggers(&scans, &w, statement->target->table);
 	if (rc == OK && st->kind == SQL_DELETE &&
 	    (error == ER_ROW_IS_REFERENCED || error == ER_ROW_IS_REFERENCED_2))
 		rc = add_referenced_keys(statement, &keys);
@@ -806,16 +983,19 @@ int named_keys_collect(const struct work *statement, uint64_t n_locked,
 		rc = add_parent_keys(&w, &e, &keys);
 	if (rc == OK && (met_rows || is_duplicate))
 		rc = add_written_keys(&w, &e, is_duplicate ? &duplicate : NULL,
-				      &keys, is_unnamed);
-	for (size_t i = 0; rc == OK && i < n_tables; i++) {
-		struct named_key k;
-
-		rc = find_named_key(
-			&w, &e, i < st->n_reads ? &st->reads[i] : &st->target,
-			&k);
-		if (rc == OK && k.n_rows > n_locked)
-			rc = add_named_key(&w, &k, &keys);
-	}
+				      &keys, &check->is_unnamed);
+	if (rc == OK)
+		rc = add_tables(&w, &e, &scans, n_locked, skips_duplicates);
+	if (rc == OK)
+		rc = scans_add_noted(&scans, &w, false);
+	if (rc == OK)
+		rc = scans_add_calls(&scans, &w);
+	for (size_t i = 0; rc == OK && i < check->n_early_keys; i++)
+		if (lock_keys_add_key(&keys, check->early_keys[i], true) != OK)
+			rc = at_no_memory(at);
+	check->has_scan = scans.is_any;
+	check->is_wide = scans.is_wide;
+	check->is_hidden = scans.is_hidden;
 	if (rc == OK && local_keep_keys(at, &keys) != OK)
 		rc = at_no_memory(at);
 	lock_keys_fini(&keys);

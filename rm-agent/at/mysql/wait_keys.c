@@ -81,9 +81,9 @@ int wait_keys_admit(struct treaty_at *at, const struct sql_script *script)
 	     rc == OK && !at->names_keys && i < script->n_statements; i++) {
 		const struct sql_statement *st = &first[i];
 
-		if (keys_must_wait(at, tx) && st->n_reads > 0 &&
-		    st->verdict != SQL_REFUSE &&
+		if (keys_must_wait(at, tx) && st->verdict != SQL_REFUSE &&
 		    (st->kind == SQL_READ ||
+		     (st->kind == SQL_SESSION && !st->prepared.text.len) ||
 		     (st->kind == SQL_SELECT_LOCK && !lock_rows_skips(st))))
 			rc = named_keys_detect(at, st, &at->names_keys);
 	}
@@ -92,8 +92,38 @@ int wait_keys_admit(struct treaty_at *at, const struct sql_script *script)
 
 /* ---- the check ---- */
 
-/* Waits up to max_ms for at->local.keys. E_AGAIN: their holder is rolling back. */
-static int await_keys(struct at_wait *wait, uint64_t max_ms,
+/* Row locks may be in the way of the holder, so the wait for a key is short with them, and inside
+ * `retry`, which then queues for the row. That does not help a scan, whose next attempt would meet
+ * new holders. It waits briefly only if a changed row is held, because an undo may need that one. */
+static uint64_t wait_limit_ms(struct at_wait *wait, bool has_row_locks,
+			      bool has_scan)
+{
+	struct treaty_at *at = wait->at;
+	const uint64_t ms = at_lock_wait_ms(at);
+
+	if (has_scan && (!has_row_locks || local_rows_are_free(at, wait->tx)))
+		return at->opt.lock_wait_ms;
+	return has_row_locks && ms > EXPLICIT_WAIT_MS ? EXPLICIT_WAIT_MS : ms;
+}
+
+/* How long a statement waits for its keys. */
+struct key_wait {
+	bool may_wait, has_row_locks, has_scan;
+	uint64_t until_ms; /* 0 until it first meets a holder */
+};
+
+static uint64_t wait_left_ms(struct at_wait *wait, struct key_wait *k)
+{
+	const uint64_t now_ms = clock_ms();
+
+	if (!k->until_ms && k->may_wait)
+		k->until_ms = now_ms + wait_limit_ms(wait, k->has_row_locks,
+						     k->has_scan);
+	return k->until_ms > now_ms ? k->until_ms - now_ms : 0;
+}
+
+/* Waits for at->local.keys. E_AGAIN: their holder is rolling back. */
+static int await_keys(struct at_wait *wait, struct key_wait *k,
 		      struct agent_conflict *c)
 {
 	struct treaty_at *at = wait->at;
@@ -109,9 +139,12 @@ static int await_keys(struct at_wait *wait, uint64_t max_ms,
 			at, rc,
 			"with wait_keys, the statement of %s checks %zu keys, which exceeds a limit of treatyd, such as lock_keys_max; split its list, or raise that setting",
 			at->link.xid(wait->tx), l->n_keys);
-	if (rc != OK && (!c->holder[0] || max_ms == 0))
-		return at_fail_conflict(at, rc, c);
 	if (rc != OK) {
+		const uint64_t max_ms =
+			c->holder[0] ? wait_left_ms(wait, k) : 0;
+
+		if (max_ms == 0)
+			return at_fail_conflict(at, rc, c);
 		rc = at_wait_for_keys(wait, max_ms, 0, c);
 		if (rc != OK || !wait->granted)
 			return rc != OK ? rc : at_fail_conflict(at, E_AGAIN, c);
@@ -135,12 +168,19 @@ static int fail_undone(const struct work *w)
 		w->at->link.xid(w->tx));
 }
 
-/* Row locks may be in the way of the holder, so the wait is short with them. */
-static uint64_t wait_limit_ms(const struct treaty_at *at, bool has_row_locks)
+/* Sets *is_stale if the transaction has a snapshot, and the last undo may have come after that. */
+static int check_snapshot(struct work *w, const struct at_wait *wait,
+			  bool is_free, bool *is_stale)
 {
-	const uint64_t ms = at_lock_wait_ms(at);
+	const struct isolation *i = isolation_of(w->at);
 
-	return has_row_locks && ms > EXPLICIT_WAIT_MS ? EXPLICIT_WAIT_MS : ms;
+	*is_stale = false;
+	if (!local_is_open(w->at) ||
+	    (is_free &&
+	     undo_precedes(wait, i->snapshot_us,
+			   i->snapshot_serial == w->at->link.serial(w->tx))))
+		return OK;
+	return snapshot_may_lock_gaps(w, is_stale);
 }
 
 int wait_keys_check_write(struct work *w, uint64_t began_us,
@@ -151,64 +191,78 @@ int wait_keys_check_write(struct work *w, uint64_t began_us,
 				.tx = w->tx,
 				.began_ms = began_us / 1000 };
 	const bool had_begun = has_begun(at, w->tx);
-	bool is_unnamed = false;
+	struct statement_check check = { 0 };
+	struct key_wait k = { .has_row_locks = true };
+	bool is_stale = false;
 	int rc;
 
 	if (!at->wait_keys || !keys_must_wait(at, w->tx))
 		return OK;
 	/* Changed rows are checked at the local commit. */
 	rc = named_keys_collect(w, w->ran && !w->failed ? w->done.changed : 0,
-				&is_unnamed);
+				&check);
 	/* The failed statement keeps the duplicated row locked, so no rollback has removed it yet. */
-	if (rc == OK && is_unnamed)
+	if (rc == OK && check.is_unnamed) {
+		k.until_ms = clock_ms() + at->opt.lock_wait_ms;
 		return local_keep_whole_key(at) == OK
-			       ? await_keys(&wait, at->opt.lock_wait_ms,
-					    conflict)
+			       ? await_keys(&wait, &k, conflict)
 			       : E_NOMEM;
+	}
 	if (rc != OK || at->local.n_keys == 0)
 		return rc;
-	/* In autocommit the caller gives the rows back first, and then waits. */
-	rc = await_keys(&wait, local_is_open(at) ? wait_limit_ms(at, true) : 0,
-			conflict);
+	/* In autocommit the caller gives the rows back first, and then waits. But only the locks
+	 * of a wide scan keep new holders out of it. */
+	k.may_wait = local_is_open(at) || check.is_wide;
+	k.has_scan = check.has_scan;
+	rc = await_keys(&wait, &k, conflict);
 	/* Exclusive keys get no time of a rollback, and need none: the failed DELETE keeps its row
 	 * and the child in its way locked. */
 	if (rc != OK || at->local.n_shared < at->local.n_keys)
 		return rc;
-	return undo_precedes(&wait, began_us, had_begun) ? OK : fail_undone(w);
+	if (check.is_hidden)
+		rc = check_snapshot(w, &wait, true, &is_stale);
+	return rc == OK && (is_stale ||
+			    !undo_precedes(&wait, began_us, had_begun))
+		       ? fail_undone(w)
+		       : rc;
 }
 
-/* Judges a read that has run. *is_stale: its transaction's snapshot rules out a repeat. */
-static int check_read(struct work *w, struct at_wait *wait, uint64_t began_us,
-		      bool had_begun, uint64_t max_ms, bool *is_stale)
+/* One run of a read. */
+struct read_attempt {
+	uint64_t began_us;
+	bool had_begun;
+	struct statement_check check;
+	bool is_stale; /* its transaction's snapshot rules out a repeat */
+};
+
+/* Judges a read that has run. */
+static int check_read(struct work *w, struct at_wait *wait, struct key_wait *k,
+		      struct read_attempt *a)
 {
 	struct treaty_at *at = w->at;
-	const struct isolation *i = isolation_of(at);
 	const bool locks = w->st->kind == SQL_SELECT_LOCK && w->st->one_table &&
 			   w->st->n_reads == 1;
 	struct agent_conflict c = { 0 };
-	int rc = named_keys_collect(w, locks ? w->done.affected : 0, NULL);
+	int rc = named_keys_collect(w, locks ? w->done.affected : 0, &a->check);
 
-	*is_stale = rc == E_AGAIN;
+	a->is_stale = rc == E_AGAIN;
 	if (rc != OK || at->local.n_keys == 0)
 		return rc;
-	rc = await_keys(wait, max_ms, &c);
+	k->has_scan = a->check.has_scan;
+	rc = await_keys(wait, k, &c);
 	if (rc == E_CONFLICT && lock_rows_nowait(w->st))
 		return at_fail_nowait(at, rc, &c);
 	if (rc != OK && rc != E_AGAIN)
 		return rc;
-	if (local_is_open(at) && !locks) {
-		int known;
+	if (!locks || a->check.is_hidden) {
+		const int known =
+			check_snapshot(w, wait, rc == OK, &a->is_stale);
 
-		if (rc == OK &&
-		    undo_precedes(wait, i->snapshot_us,
-				  i->snapshot_serial == at->link.serial(w->tx)))
-			return OK;
-		known = snapshot_may_lock_gaps(w, is_stale);
 		if (known != OK)
 			return known;
 	}
-	return rc == OK && (*is_stale ||
-			    !undo_precedes(wait, began_us, had_begun))
+	return rc == OK && (a->is_stale ||
+			    !undo_precedes(wait, a->began_us, a->had_begun))
 		       ? fail_undone(w)
 		       : rc;
 }
@@ -221,12 +275,11 @@ int wait_keys_read(struct work *w, int (*run)(struct work *w))
 	struct at_wait wait = {
 		.at = at, .tx = w->tx, .reads = true, .began_ms = clock_ms()
 	};
-	const bool holds = local_is_open(at) && state->has_row_locks;
-	const uint64_t limit_ms =
-		lock_rows_nowait(w->st) ? 0 : wait_limit_ms(at, holds);
+	struct key_wait k = { .may_wait = !lock_rows_nowait(w->st),
+			      .has_row_locks = local_is_open(at) &&
+					       state->has_row_locks };
 	const unsigned effects =
 		SQL_IRREVERSIBLE | SQL_SETS_VARIABLE | SQL_WRITES;
-	uint64_t until_ms = 0;
 	int rc = home_enter(at, w->tx);
 
 	for (size_t i = 0; w->run->elsewhere && i < w->st->n_reads; i++)
@@ -236,33 +289,30 @@ int wait_keys_read(struct work *w, int (*run)(struct work *w))
 	if (rc != OK)
 		return rc;
 	for (;;) {
-		const bool had_begun = has_begun(at, w->tx);
-		const uint64_t began_us = clock_us();
-		uint64_t now_ms;
-		bool is_stale;
+		struct read_attempt a = { .had_begun = has_begun(at, w->tx),
+					  .began_us = clock_us() };
 
 		at_error_clear(at);
 		*w = fresh;
 		w->arena = &at->call_arena;
-		rc = run(w);
+		rc = named_keys_collect_early(w, &a.check);
+		if (rc == OK)
+			rc = run(w);
 		if (rc != OK)
 			return rc;
 		w->arena = &at->call_arena;
-		now_ms = clock_ms();
-		until_ms = until_ms ? until_ms : now_ms + limit_ms;
-		rc = check_read(w, &wait, began_us, had_begun,
-				until_ms > now_ms ? until_ms - now_ms : 0,
-				&is_stale);
+		rc = check_read(w, &wait, &k, &a);
 		if (rc == OK)
 			return OK;
 		w->run->drop(w->run);
 		/* An undo that is under way may need this transaction's rows. */
-		if (rc != E_AGAIN || is_stale ||
-		    (holds && at->error.holder[0]) || now_ms >= until_ms ||
-		    w->st->n_into > 0 ||
+		if (rc != E_AGAIN || a.is_stale ||
+		    (k.has_row_locks && at->error.holder[0]) ||
+		    wait_left_ms(&wait, &k) == 0 || w->st->n_into > 0 ||
+		    w->st->kind == SQL_SESSION ||
 		    (work_traits(w, w->st->span) & effects))
 			break;
-		clock_sleep_ms(1 + (now_ms - wait.began_ms) / 50);
+		clock_sleep_ms(1 + (clock_ms() - wait.began_ms) / 50);
 	}
 	if (local_is_open(at) && !wait.interrupted &&
 	    !at->error.statement_only && (rc == E_AGAIN || at->error.holder[0]))

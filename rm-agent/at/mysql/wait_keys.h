@@ -2,8 +2,9 @@
 #define RM_AGENT_AT_MYSQL_WAIT_KEYS_H
 
 /*
- * The option wait_keys: a statement that names rows by a key (named_keys.h) gives no answer
- * that rests on a change which is, or may yet be, rolled back, or on a part of a transaction.
+ * The option wait_keys: a statement gives no answer that rests on a change which is, or may yet
+ * be, rolled back, or on a part of a transaction. This is the argument for rows that it names by
+ * a key (named_keys.h); scans.h extends it to all others.
  *
  * The statement runs unchanged, and its answer is held. One lock check then waits until the
  * keys are free, and tells when a rollback last released one. A writer locks before its local
@@ -30,7 +31,7 @@
 /* Notes a text that is about to run, and sets at->names_keys. It may read the catalog. */
 MUST_CHECK int wait_keys_admit(struct treaty_at *at,
 			       const struct sql_script *script);
-/* Runs a read that names keys by `run`, which must hold the result back; perhaps several times. */
+/* Runs a read of tables by `run`, which must hold the result back; perhaps several times. */
 MUST_CHECK int wait_keys_read(struct work *w, int (*run)(struct work *w));
 /* backend.check_named_keys. After a failure the caller must take the write back. E_AGAIN, or a
  * holder in *conflict: it may then repeat it. */

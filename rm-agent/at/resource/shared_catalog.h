@@ -28,6 +28,8 @@ struct shared_table {
 	size_t head_len; /* of the part of .cat.probe that is not from that list */
 };
 
+#define READ_MARKS_MAX 40
+
 /* About a table, or a function or view that statements use. Only MySQL has more than .table. */
 struct shared_facts {
 	struct shared_table *table; /* may be NULL */
@@ -37,6 +39,9 @@ struct shared_facts {
 	uint64_t tallied_ms[3];
 	struct function_facts function;
 	bool is_view;
+	/* SHARED_READER: the marks (base/wire/marks.h) of the tables that it reads, unless it may read any. */
+	uint64_t read_marks[READ_MARKS_MAX];
+	bool reads_server;
 };
 
 /* MySQL: the last scan of all foreign keys of the server; see image/split_probe.h. */

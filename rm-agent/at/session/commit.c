@@ -4,6 +4,7 @@
 #include "rm-agent/at/session/branch_sql.h"
 #include "rm-agent/at/session/home.h"
 #include "rm-agent/at/session/kept_locks.h"
+#include "rm-agent/at/session/row_marks.h"
 #include "rm-agent/at/session/wrapped.h"
 #include "rm-agent/at/text/glance.h"
 
@@ -139,7 +140,7 @@ static int enlist(struct treaty_at *at, struct treaty_tx *tx, uint64_t wait_ms,
 	char stamp[IDENTITY_STAMP_MAX], data[AT_BRANCH_DATA_MAX];
 	struct agent_branch b = { .mode = MODE_AT, .wait_ms = wait_ms };
 	int rc = collect_keys(at, &k);
-	struct buf sql, labels;
+	struct buf sql, labels, marks;
 
 	if (rc == OK && kept_locks_add_keys(at, &k) != OK)
 		rc = at_fail(at, E_NOMEM, "out of memory for lock keys");
@@ -152,11 +153,16 @@ static int enlist(struct treaty_at *at, struct treaty_tx *tx, uint64_t wait_ms,
 	branch_sql_put(&sql, at);
 	buf_init(&labels, &at->local.arena.as_mem);
 	key_labels_encode(&at->local.labels, k.keys, k.n, &labels);
-	if (rc == OK && (buf_error(&sql) != OK || buf_error(&labels) != OK))
+	buf_init(&marks, &at->local.arena.as_mem);
+	if (rc == OK && at->dialect == DIALECT_MYSQL && !at->link.seata)
+		row_marks_put(&marks, &k, &at->local.record);
+	if (rc == OK && (buf_error(&sql) != OK || buf_error(&labels) != OK ||
+			 buf_error(&marks) != OK))
 		rc = at_fail(at, E_NOMEM,
 			     "out of memory for the branch's summary");
 	if (rc == OK) {
 		b.key_labels = buf_bytes(&labels);
+		b.marks = buf_bytes(&marks);
 		b.sql = buf_bytes(&sql);
 		b.resource = bytes_of(at_resource_id(at->resource));
 		/* Without an undo record, no failover and no new undo table can lose one. */
@@ -227,6 +233,20 @@ int local_check(struct treaty_at *at, struct treaty_tx *tx,
 		rc = local_check_keys(at, tx, &k, c);
 	lock_keys_fini(&k);
 	return rc;
+}
+
+bool local_rows_are_free(struct treaty_at *at, struct treaty_tx *tx)
+{
+	struct agent_conflict c = { 0 };
+	struct lock_keys k = { 0 };
+	int rc = at->local.images ? collect_keys(at, &k) : OK;
+
+	if (rc == OK && k.n > 0)
+		rc = at->link.lock_check(at->link.ctx, tx,
+					 bytes_of(at_resource_id(at->resource)),
+					 k.keys, k.n, k.n_shared, 0, &c);
+	lock_keys_fini(&k);
+	return rc == OK;
 }
 
 /* ---- the undo rows, and the commit ---- */

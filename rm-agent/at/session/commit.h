@@ -37,6 +37,8 @@ MUST_CHECK int local_register(struct treaty_at *at, struct treaty_tx *tx,
 MUST_CHECK int local_commit(struct treaty_at *at, struct at_run *run);
 /* E_UNKNOWN with its text: the COMMIT was not answered. */
 MUST_CHECK int local_unknown(struct treaty_at *at);
+/* The same as local_check(), but it keeps no keys and sets no error. False if that is unknown. */
+bool local_rows_are_free(struct treaty_at *at, struct treaty_tx *tx);
 /* Whether the rows of the images are free for `tx`, without taking them. On a
  * conflict the keys are kept and *conflict says who holds one. */
 MUST_CHECK int local_check(struct treaty_at *at, struct treaty_tx *tx,

@@ -141,7 +141,8 @@ enum shared_kind {
 	SHARED_TABLE,
 	SHARED_READ_TABLE,
 	SHARED_FUNCTION,
-	SHARED_RELATION
+	SHARED_RELATION,
+	SHARED_READER /* and the next ones, by enum table_reader */
 };
 
 /* True if another connection found *out less than CACHE_EXPIRY_MS ago, and the server has

@@ -174,16 +174,144 @@ static bool read_own_column(struct equalities *e, size_t from, size_t to,
 		if (kind_at(e, i) != T_DOT)
 			return false;
 	return read_name_at(e, to - 1, out) &&
-	       (to == from + 1 ||
-		(read_name_at(e, to - 3, &qualifier) &&
-		 sql_same_name(SQL_MYSQL, qualifier, e->table)));
+	       (to == from + 1
+			? !e->needs_qualifier
+			: (read_name_at(e, to - 3, &qualifier) &&
+			   sql_same_name(SQL_MYSQL, qualifier, e->table)));
 }
 
-/* A column and a value, or a row of each. */
-static void add_pair(struct equalities *e, size_t column, size_t column_end,
+/* ---- the other side of a join ---- */
+
+static bool is_name_at(struct equalities *e, size_t i, struct bytes wanted)
+{
+	struct bytes name;
+
+	return read_name_at(e, i, &name) &&
+	       sql_same_name(SQL_MYSQL, name, wanted);
+}
+
+static struct bytes qualifier_of(const struct sql_table *t)
+{
+	return t->alias.text.len ? t->alias.text : t->name.text;
+}
+
+/* The one table that the query in the brackets at `left` reads, without a join or a set operation. */
+static const struct sql_table *find_only_table(const struct equalities *e,
+					       size_t left, size_t *from)
+{
+	const size_t right = skip_group(e, left) - 1;
+
+	*from = find_outermost(e, left + 1, right, "FROM");
+	if (!is_word_at(e, left + 1, "SELECT") || *from == right ||
+	    find_outermost(e, left + 1, right, "UNION EXCEPT INTERSECT MINUS") <
+		    right)
+		return NULL;
+	for (size_t i = 0; i < e->st->n_reads; i++) {
+		const struct sql_table *t = &e->st->reads[i];
+		const size_t behind =
+			tokens_find(&e->scan.all, t->span.at + t->span.len);
+
+		if (t->span.at == e->scan.t[*from + 1].at &&
+		    (behind == right || is_word_at(e, behind, "WHERE")))
+			return t;
+	}
+	return NULL;
+}
+
+/* Follows a result column of such a query to its table. An empty `name` means its only one. */
+static bool find_selected_column(struct equalities *e, size_t left,
+				 struct bytes name, struct column_join *j)
+{
+	size_t from, item = left + 2;
+
+	j->other_table = find_only_table(e, left, &from);
+	item += is_word_at(e, item, "DISTINCT");
+	for (size_t end; j->other_table && item < from; item = end + 1) {
+		size_t column = item;
+
+		end = find_outermost(e, item, from, ",");
+		if (kind_at(e, item + 1) == T_DOT &&
+		    is_name_at(e, item, qualifier_of(j->other_table)))
+			column += 2;
+		j->other_column = name;
+		if (name.len && end == column + 1 && is_word_at(e, column, "*"))
+			return true;
+		if (!read_name_at(e, column, &j->other_column) ||
+		    (end != column + 1 &&
+		     !(end == column + 3 && is_word_at(e, column + 1, "AS"))))
+			continue;
+		if (name.len ? is_name_at(e, end - 1, name) : end == from)
+			return true;
+	}
+	return false;
+}
+
+/* Finds the only table or derived table that has the qualifier. */
+static bool find_other_column(struct equalities *e, struct bytes qualifier,
+			      struct bytes name, struct column_join *j)
+{
+	const struct sql_statement *st = e->st;
+	const bool has_target =
+		st->kind == SQL_UPDATE || st->kind == SQL_DELETE;
+	size_t n = 0, derived = 0;
+
+	for (size_t i = 0; i < st->n_reads + has_target; i++) {
+		const struct sql_table *t =
+			i < st->n_reads ? &st->reads[i] : &st->target;
+
+		if (sql_same_name(SQL_MYSQL, qualifier, qualifier_of(t))) {
+			j->other_table = t;
+			n++;
+		}
+	}
+	for (size_t i = tokens_find(&e->scan.all, st->span.at); i < e->scan.n;
+	     i++) {
+		size_t alias;
+
+		if (is_word_at(e, i, "WITH")) /* its queries may hide tables */
+			return false;
+		if (kind_at(e, i) != T_LEFT)
+			continue;
+		alias = skip_group(e, i);
+		alias += is_word_at(e, alias, "AS");
+		if (is_name_at(e, alias, qualifier)) {
+			/* A list of columns renames them. */
+			n += kind_at(e, alias + 1) == T_LEFT ? 2 : 1;
+			derived = i;
+		}
+	}
+	j->other_column = name;
+	return n == 1 &&
+	       (!derived || find_selected_column(e, derived, name, j));
+}
+
+/* The range is what the table's own column equals, or the list that it is in. */
+static void add_join(struct equalities *e, struct bytes column, size_t from,
+		     size_t to)
+{
+	struct column_join j = { .column = column };
+	struct bytes qualifier, name;
+
+	if (e->n_joins == COLUMN_JOINS_MAX)
+		return;
+	if (kind_at(e, from) == T_LEFT
+		    ? skip_group(e, from) == to &&
+			      find_selected_column(e, from, BYTES(""), &j)
+		    : to == from + 3 && kind_at(e, from + 1) == T_DOT &&
+			      read_name_at(e, from, &qualifier) &&
+			      read_name_at(e, from + 2, &name) &&
+			      find_other_column(e, qualifier, name, &j))
+		e->joins[e->n_joins++] = j;
+}
+
+/* ---- conditions ---- */
+
+/* A column and a value, or a row of each. False unless each pair is added to .items. */
+static bool add_pair(struct equalities *e, size_t column, size_t column_end,
 		     size_t value, size_t value_end, size_t row)
 {
 	struct equality found = { .row = row };
+	bool is_whole = true;
 
 	if (is_bracketed(e, column, column_end) &&
 	    is_bracketed(e, value, value_end)) {
@@ -194,17 +322,20 @@ static void add_pair(struct equalities *e, size_t column, size_t column_end,
 			const size_t v = find_outermost(e, value + 1,
 							value_end - 1, ",");
 
-			add_pair(e, column + 1, c, value + 1, v, row);
+			is_whole &=
+				add_pair(e, column + 1, c, value + 1, v, row);
 			column = c;
 			value = v;
 		}
-		return;
+		return is_whole;
 	}
 	for (; is_bracketed(e, column, column_end); column_end--)
 		column++;
-	if (read_own_column(e, column, column_end, &found.column) &&
-	    read_constant(e, value, value_end, &found))
-		e->items[e->n++] = found;
+	if (!read_own_column(e, column, column_end, &found.column) ||
+	    !read_constant(e, value, value_end, &found))
+		return false;
+	e->items[e->n++] = found;
+	return true;
 }
 
 static void add_conditions(struct equalities *e, size_t from, size_t to)
@@ -212,6 +343,7 @@ static void add_conditions(struct equalities *e, size_t from, size_t to)
 	if (find_outermost(e, from, to, "OR XOR ||") < to)
 		return;
 	for (size_t end; from < to; from = end + 1) {
+		struct bytes column;
 		size_t sign;
 
 		end = find_outermost(e, from, to, "AND &&");
@@ -219,14 +351,29 @@ static void add_conditions(struct equalities *e, size_t from, size_t to)
 		if (is_bracketed(e, from, end)) {
 			add_conditions(e, from + 1, end - 1);
 		} else if (sign < end && !is_word_at(e, sign, "IN")) {
-			add_pair(e, from, sign, sign + 1, end, 0);
-			add_pair(e, sign + 1, end, from, sign, 0);
+			(void)add_pair(e, from, sign, sign + 1, end, 0);
+			(void)add_pair(e, sign + 1, end, from, sign, 0);
+			if (!is_word_at(e, sign, "="))
+				continue;
+			if (read_own_column(e, from, sign, &column))
+				add_join(e, column, sign + 1, end);
+			if (read_own_column(e, sign + 1, end, &column))
+				add_join(e, column, from, sign);
 		} else if (is_bracketed(e, sign + 1, end)) {
+			const size_t first = e->n;
+			bool is_whole = true;
+
 			for (size_t v = sign + 2, comma; v < end - 1;
 			     v = comma + 1) {
 				comma = find_outermost(e, v, end - 1, ",");
-				add_pair(e, from, sign, v, comma, 0);
+				is_whole &=
+					add_pair(e, from, sign, v, comma, 0);
 			}
+			for (size_t i = first; i < e->n; i++)
+				e->items[i].is_partial = !is_whole;
+		} else if (kind_at(e, sign + 1) == T_LEFT && sign < end &&
+			   read_own_column(e, from, sign, &column)) {
+			add_join(e, column, sign + 1, end);
 		}
 	}
 }
@@ -253,10 +400,10 @@ void equalities_find(struct equalities *e, const struct sql_table *table)
 {
 	size_t where, end;
 
-	e->n = 0;
+	e->n = e->n_joins = 0;
 	if (e->error != OK)
 		return;
-	e->table = table->alias.text.len ? table->alias.text : table->name.text;
+	e->table = qualifier_of(table);
 	where = find_outermost(e, tokens_find(&e->scan.all, table->span.at),
 			       e->scan.n, "WHERE SELECT )");
 	if (!is_word_at(e, where, "WHERE"))
@@ -268,4 +415,58 @@ void equalities_find(struct equalities *e, const struct sql_table *table)
 		add_conditions(e, where + 1, end);
 	else
 		e->error = E_NOMEM;
+}
+
+/* Adds the conditions of one ON. Returns their end. */
+static size_t add_join_conditions(struct equalities *e, size_t on)
+{
+	size_t end = find_outermost(
+		e, on + 1, e->scan.n,
+		") , ON JOIN INNER CROSS NATURAL STRAIGHT_JOIN WHERE SET GROUP HAVING WINDOW ORDER LIMIT FOR LOCK INTO UNION EXCEPT INTERSECT");
+	struct equality *items;
+
+	if (is_word_at(e, end, "JOIN")) {
+		end -= is_word_at(e, end - 1, "OUTER");
+		end -= is_word_at(e, end - 1, "LEFT RIGHT");
+	}
+	items = arena_array(e->arena, e->n + end - on, sizeof *items);
+	if (!items) {
+		e->error = E_NOMEM;
+		return e->scan.n;
+	}
+	if (e->n > 0)
+		memcpy(items, e->items, e->n * sizeof *items);
+	e->items = items;
+	add_conditions(e, on + 1, end);
+	return end;
+}
+
+void equalities_add_joins(struct equalities *e, const struct sql_table *table)
+{
+	const size_t start = tokens_find(&e->scan.all, table->span.at);
+	size_t i = tokens_find(&e->scan.all, table->span.at + table->span.len);
+	bool is_inner = false;
+
+	if (e->error != OK)
+		return;
+	/* A RIGHT JOIN keeps each of the table's rows, and a nested join may own the ON. */
+	if (is_word_at(e, start - 1, "JOIN") && is_word_at(e, i, "ON") &&
+	    !is_word_at(e, start - 2, "RIGHT") &&
+	    !is_word_at(e, start - 3, "RIGHT"))
+		i = add_join_conditions(e, i);
+	/* Then the later inner joins of its FROM clause. */
+	e->needs_qualifier = true;
+	for (;; i++) {
+		i = find_outermost(e, i, e->scan.n,
+				   ") JOIN ON WHERE SELECT SET");
+		if (!is_word_at(e, i, "JOIN ON"))
+			break;
+		if (is_inner && is_word_at(e, i, "ON"))
+			(void)add_join_conditions(e, i);
+		is_inner =
+			is_word_at(e, i, "JOIN") &&
+			!is_word_at(e, i - 1, "LEFT RIGHT OUTER NATURAL FOR") &&
+			!is_word_at(e, i - 2, "NATURAL");
+	}
+	e->needs_qualifier = false;
 }

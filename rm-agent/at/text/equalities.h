@@ -21,16 +21,28 @@ struct equality {
 	bool is_binary; /* SQL_STRING behind _binary */
 	/* The first token of its (a, b) row of values, or 0. Only values of one row go together. */
 	size_t row;
+	bool is_partial; /* its IN list also has a value that is no constant */
 };
+
+/* The column equals one of another of the statement's tables. */
+struct column_join {
+	struct bytes column, other_column;
+	const struct sql_table *other_table;
+};
+
+#define COLUMN_JOINS_MAX 4
 
 struct equalities {
 	const struct sql_statement *st;
 	const struct sql_options *options;
 	struct arena *arena;
 	struct scan scan;
-	struct bytes table; /* as the statement calls it */
+	struct bytes table;   /* as the statement calls it */
+	bool needs_qualifier; /* an unqualified column may be another table's */
 	struct equality *items;
 	size_t n;
+	struct column_join joins[COLUMN_JOINS_MAX];
+	size_t n_joins;
 	int error; /* OK or E_NOMEM, after any call */
 };
 
@@ -38,8 +50,10 @@ struct equalities {
 void equalities_init(struct equalities *e, const struct sql_statement *st,
 		     const struct sql_options *options, struct arena *arena);
 void equalities_fini(struct equalities *e);
-/* Replaces .items by those of one of the statement's tables, in the order of the text. */
+/* Replaces .items and .joins by those of one of the statement's tables, in the order of the text. */
 void equalities_find(struct equalities *e, const struct sql_table *table);
+/* After that, adds those in the ON of each JOIN whose result needs no other row of the table. */
+void equalities_add_joins(struct equalities *e, const struct sql_table *table);
 /* Whether the span is one constant other than NULL, or one parameter. */
 bool equalities_read_value(struct equalities *e, struct sql_span span,
 			   struct equality *out);

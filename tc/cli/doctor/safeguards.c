@@ -69,12 +69,12 @@ static void check_parser_reads(struct exam *e)
 		return;
 	if (strstr(e->proxy_report, " wait_keys=yes ")) {
 		doctor_add(d, DOCTOR_WAITING_READS, FOUND_OK,
-			   "reads by key wait for undecided rows");
+			   "reads wait for undecided rows");
 		return;
 	}
 	doctor_add(
 		d, DOCTOR_WAITING_READS, FOUND_PROBLEM,
-		"reads by key do not wait, so a block can commit a value that was rolled back");
+		"reads do not wait, so a block can commit a value that was rolled back");
 	doctor_fix(d, FIX_PROXY, "--wait-keys");
 }
 

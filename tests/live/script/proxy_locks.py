@@ -6,7 +6,9 @@ usage: proxy_locks.py SOURCE_DIR TREATYD TREATY TREATY_PROXY [CASE…]
 Expected errors are the server's own: a session without Treaty provokes them.
 """
 
+import itertools
 import sys
+import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor, wait
@@ -24,6 +26,7 @@ PAUSE_S = 0.1  # a statement that does not wait has ended by then, unless the ma
 
 w = ProxyWorld(*sys.argv[1:5])
 patient, hasty = w.proxy("--lock-wait=60s", "--retry-for=60s"), w.proxy("--lock-wait=50ms")
+instant = w.proxy("--lock-wait=1ms", "--trust-functions=tally", "--trust-tables=priced")
 pool = ThreadPoolExecutor(2)
 
 
@@ -425,7 +428,183 @@ def a_lock_in_a_function_or_trigger_is_refused(db: Database) -> None:
     check_equal("outside", db.rival.join("").run("SELECT by_row()"), ["0"])
 
 
+def a_scan_waits_only_for_rows_that_it_may_use(db: Database) -> None:
+    """Each read whose answer the change alters must be a conflict. Those that are listed beside it must be none."""
+    if db.kind == PG:
+        return
+    db.admin.run(
+        "CREATE TABLE item (id int PRIMARY KEY, price int, kind int)",
+        "CREATE TABLE trade (id int PRIMARY KEY, buyer bigint, item int, name varchar(9), tag binary(2), n int)",
+        "INSERT INTO item VALUES (1, 10, 0), (2, 20, 0)",
+        "INSERT INTO trade VALUES (1, 7, 1, 'Rene', 'a', 1), (2, 8, 2, 'Zoe', x'ff01', 1)",
+        "CREATE VIEW sold AS SELECT * FROM trade",
+        "CREATE FUNCTION total() RETURNS int READS SQL DATA RETURN (SELECT SUM(n) FROM trade)",
+    )
+    own = [
+        "SELECT SUM(n) FROM trade WHERE buyer = 7",
+        "SELECT SUM(n) FROM trade WHERE buyer IN ('07', 9) AND n = 1",
+        "SELECT SUM(n) FROM trade s WHERE s.name = 'RENE'",
+        "SELECT SUM(n) FROM trade WHERE tag = x'6100'",
+        "SELECT n FROM trade WHERE buyer = 7 FOR UPDATE",
+        "SELECT i.price FROM trade s LEFT JOIN item i ON i.id = s.item WHERE s.id = 1",
+        "SELECT SUM(i.price) FROM trade s JOIN item i ON s.item = i.id WHERE s.buyer = 7 AND i.kind = 0",
+        "SELECT SUM(i.price) FROM item i JOIN trade s ON s.item = i.id WHERE s.buyer = 7",
+        "SELECT i.price FROM (SELECT s.item AS x FROM trade s WHERE id = 1 LIMIT 1) d LEFT JOIN item i ON d.x = i.id",
+        "SELECT price FROM item WHERE id IN (SELECT DISTINCT item FROM trade WHERE buyer = 7) FOR UPDATE",
+        "SELECT i.price FROM trade s JOIN item i ON i.id = s.item WHERE s.id = 1 FOR UPDATE",
+        "SELECT (SELECT COUNT(*) FROM trade s WHERE s.item = i.id) FROM item i WHERE i.id = 1 AND price > 0",
+    ]
+    others = [
+        "SELECT SUM(n) FROM trade",
+        "SELECT SUM(n) FROM trade WHERE buyer > 7",
+        "SELECT SUM(n) FROM trade WHERE buyer = 7 OR item = 2",
+        "SELECT SUM(n) FROM trade WHERE buyer IN (7, 4 + 4)",
+        "SELECT SUM(n) FROM trade WHERE id IN (1, 1 + 1)",
+        "SELECT SUM(n) FROM trade WHERE buyer = 8.0",
+        "SELECT SUM(n) FROM trade WHERE name = 'zoé'",
+        "SELECT SUM(n) FROM trade WHERE name = 0",
+        "SELECT SUM(n) FROM trade WHERE tag = x'ff01'",
+        "SELECT SUM(n) FROM sold",
+        "SELECT total()",
+        "SELECT SUM(n) FROM item i RIGHT JOIN trade s ON s.buyer = 7 AND s.item = i.id",
+        "SELECT SUM(price) FROM item i LEFT JOIN trade s ON i.id = 1 AND s.id = 1",
+        "SELECT SUM(price) FROM item i LEFT JOIN trade s ON s.item = i.id AND s.buyer = 7",
+        "SELECT i.price FROM (SELECT item + 1 AS item FROM trade s WHERE id = 1) s JOIN item i ON s.item = i.id",
+        "SELECT SUM(price) FROM item WHERE id NOT IN (SELECT item FROM trade WHERE buyer = 7)",
+        "SELECT SUM(price) FROM item WHERE id IN (SELECT item FROM trade WHERE buyer = 7 UNION SELECT 2)",
+    ]
+    changes = {
+        "UPDATE trade SET n = 5 WHERE id = 2": own,
+        "DELETE FROM trade WHERE id = 2": own,
+        "UPDATE item SET price = 0 WHERE id = 2": own + others[:11],
+        "INSERT INTO trade VALUES (3, 7, 1, 'René', 'a', 1)": [],
+        "UPDATE trade SET buyer = 8, item = 2, name = 'x', tag = 'b' WHERE id = 1": [],
+        "UPDATE item SET price = 0 WHERE id = 1": own[:5],
+    }
+    before = {read: db.admin.run(read) for read in own + others}
+    for (change, unaffected), level in itertools.product(changes.items(), [None, "REPEATABLE READ", "READ COMMITTED"]):
+        # A connection that has once been below REPEATABLE READ is treated as one that may be.
+        reader = Session(MY, instant.dsn[MY])
+        reader.run(f"SET SESSION TRANSACTION ISOLATION LEVEL {level}" if level else "SELECT 1")
+        with block(db.holder, change) as holder, block(reader):
+            for read, committed in before.items():
+                got, what = reader.transact(read, bool(level)), f"{read} beside {change}, {level}"
+                if read in unaffected or (db.admin.run(read) == committed and not got.error):
+                    check_equal(what, got, (None, "", committed))
+                else:
+                    check(what, got.error in CONFLICTS and holder in got.message, got)
+    with block(db.holder, "SELECT n FROM trade WHERE id = 1 FOR UPDATE"), block(db.rival):
+        check_equal("beside a lock without a change", db.rival.run(others[0]), before[others[0]])
+    with block(db.holder, "DELETE FROM trade WHERE id = 1"), block(db.rival):
+        for write in "UPDATE trade SET n = 2 WHERE buyer = 7", "INSERT INTO item SELECT 3, COUNT(*), 0 FROM trade":
+            for is_explicit in False, True:
+                check(write, db.rival.transact(write, is_explicit).error in CONFLICTS)
+    with block(db.waiter):
+        with block(db.holder, "UPDATE trade SET n = 9"):
+            answer = waiting(db.waiter, own[0])
+        check_equal("after a rollback", answer.result().values, ["1"])
+    with block(db.waiter):
+        with block(db.holder, "UPDATE trade SET n = n - 1 WHERE id = 1", decision="commit"):
+            answer = waiting(db.waiter, others[0])
+            db.holder.run("UPDATE trade SET n = n + 1 WHERE id = 2")
+        check_equal("never the state between two branches", answer.result().values, ["2"])
+
+
+def no_kind_of_read_shows_an_undecided_row(db: Database) -> None:
+    """Each change is rolled back, so each read must give what it gave before, or a conflict."""
+    if db.kind == PG:
+        return
+    home = db.admin.run("SELECT DATABASE()")[0]
+    db.admin.run(
+        "CREATE DATABASE annex",
+        "CREATE TABLE annex.rate (id int PRIMARY KEY, n int)",
+        "CREATE TABLE memo (code int, n int)",
+        "CREATE TABLE part (id int PRIMARY KEY, no varchar(9) UNIQUE, n int)",
+        "CREATE TABLE priced (id int PRIMARY KEY, n int)",
+        "CREATE TABLE quiet (id int PRIMARY KEY)",
+        "INSERT INTO annex.rate VALUES (1, 1)",
+        "INSERT INTO part VALUES (1, '07', 1), (2, NULL, 1)",
+        "CREATE VIEW rates AS SELECT r.n FROM (quiet q RIGHT JOIN annex.rate r ON q.id = r.id)",
+        "CREATE FUNCTION rate() RETURNS int READS SQL DATA RETURN (SELECT SUM(r.n) FROM (SELECT 1) x, rates r)",
+        f"CREATE FUNCTION tally() RETURNS int READS SQL DATA RETURN `{home}`.rate()",
+        "CREATE TRIGGER price BEFORE INSERT ON priced FOR EACH ROW SET NEW.n = (SELECT n FROM part WHERE id = 1)",
+    )
+    reads = {
+        "UPDATE annex.rate SET n = 2": ["SELECT n FROM rates", "SELECT rate()", "SELECT tally()", "SET @n = rate()"],
+        "INSERT INTO memo VALUES (1, 1)": ["SELECT COUNT(*) FROM memo", "SELECT n FROM memo WHERE code = 1"],
+        "UPDATE part SET n = 2": [
+            "SET @n = (SELECT n FROM part WHERE id = 1)",
+            "SELECT n FROM part WHERE no = 7",
+            "SELECT n FROM part WHERE no IS NULL",
+            "CREATE TEMPORARY TABLE copied SELECT * FROM part",
+            "INSERT INTO priced VALUES (1, 0)",
+            "INSERT INTO memo VALUES (2, (SELECT MAX(n) FROM part))",
+        ],
+    }
+    for change, texts in reads.items():
+        reader = Session(MY, instant.dsn[MY])
+        with block(db.holder, change) as holder, block(reader):
+            for text, is_explicit in itertools.product(itertools.chain(*reads.values()), [False, True]):
+                got = reader.transact(text, is_explicit)
+                if text in texts:
+                    check(f"{text} beside {change}", got.error in CONFLICTS and holder in got.message, got)
+                else:
+                    check(f"{text} beside {change}", got.error in (None, 1062), got)
+                reader.run("DROP TEMPORARY TABLE IF EXISTS copied")
+    with block(db.holder, "UPDATE part SET n = 2 WHERE id = 1") as holder:
+        db.admin.run("ALTER TABLE part ADD shelf int DEFAULT 4")
+        with block(reader := Session(MY, instant.dsn[MY])):
+            got = reader.ask("SELECT SUM(n) FROM part WHERE shelf = 4")
+            check("by a column that is newer than the change", holder in got.message, got)
+
+
+def a_scan_of_a_busy_table_does_not_starve(db: Database) -> None:
+    """Checkouts overlap all the time. Each adds 1 to a row and takes it off again, or is declined in between."""
+    if db.kind == PG:
+        return
+    db.admin.run(
+        "CREATE TABLE drawer (id int PRIMARY KEY, n int)",
+        "CREATE TABLE report (id int AUTO_INCREMENT PRIMARY KEY)",
+        "INSERT INTO drawer VALUES (0, 0), (1, 0), (2, 0), (3, 0)",
+    )
+    is_over = threading.Event()
+
+    def sell(till: int) -> None:
+        session = Session(MY, patient.dsn[MY])
+        time.sleep(till * 0.05)
+        for n in itertools.takewhile(lambda _: not is_over.is_set(), itertools.count(till)):
+            with block(
+                session, f"UPDATE drawer SET n = 1 WHERE id = {till}", decision="commit" if n % 4 else "rollback"
+            ):
+                time.sleep(0.2)
+                if n % 4:
+                    session.run(f"UPDATE drawer SET n = 0 WHERE id = {till}")
+
+    def attempt(*before: str) -> list[str] | None:
+        with block(db.waiter, *before):
+            got = db.waiter.ask("SELECT SUM(n) FROM drawer")
+            check("only a conflict may fail it", got.error in (None, *CONFLICTS), got)
+            db.waiter.run("ROLLBACK")
+        return None if got.error else got.values
+
+    with ThreadPoolExecutor(4) as tills:
+        sellers = [tills.submit(sell, till) for till in range(4)]
+        try:
+            for before in [], ["BEGIN"], ["BEGIN", "INSERT INTO report VALUES ()"]:
+                time.sleep(0.3)
+                # As `retry` does.
+                sums = (time.sleep(0.02 * n * n) or attempt(*before) for n in range(10))
+                check_equal(f"the sum after {before}", next(filter(None, sums), None), ["0"])
+        finally:
+            is_over.set()
+        for seller in sellers:
+            seller.result()
+
+
 CASES = [
+    a_scan_waits_only_for_rows_that_it_may_use,
+    no_kind_of_read_shows_an_undecided_row,
+    a_scan_of_a_busy_table_does_not_starve,
     a_locked_parent_keeps_new_children_out,
     a_derived_table_locks_the_rows_that_it_returns,
     nowait_fails_as_on_the_server,

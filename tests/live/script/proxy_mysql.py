@@ -327,9 +327,11 @@ def prepared_statements_answer_as_direct(capabilities):
         # MariaDB changes the column's type with the parameter's.
         yield from (c.execute(lock, p) for p in ((1, "one", "two", 2) if c.mariadb else (1, 2)))
         read = c.prepare("SELECT id FROM t WHERE id > ?")
+        c.run("BEGIN", "SET @treaty_reads = 'undecided'")  # a read that waits has no cursor
         yield c.execute(read, 0, cursor=True)
         yield c.execute(update, "y", 1, 3)
         yield c.fetch(read, 10)
+        c.run("COMMIT")
 
     as_direct(prepared, capabilities)
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""With --wait-keys, a statement that names a row by its key never answers from an undecided change.
+"""With --wait-keys, a statement never answers from an undecided change.
 
 usage: [SEED=n] [COUNT=n] proxy_wait_keys.py SOURCE_DIR TREATYD TREATY TREATY_PROXY [CASE…]
 
@@ -62,6 +62,8 @@ CONDITIONS = [
     "k IN (?) AND a IN (1, 2)",
     "({t}.a, {t}.k) in ((1, ?))",
     "(k, a) = (?, 1)",
+    "k = ?",  # no whole key in half of the tables
+    "(k = ? OR id < 0) AND a = 1",
 ]
 READS = [
     "select {t}.id, {t}.n from {t} where {c}",  # Hibernate
@@ -155,7 +157,8 @@ def play(site: Site, number: int, outage: Callable[[], None] | None = None) -> s
         if moment == "snapshot":
             level, start, form = "REPEATABLE READ", "BEGIN", READS[0]
     table = f"t{KEYS.index(key)}_{INDEXES.index(index)}"
-    text = form.format(t=table, c=draw.choice(CONDITIONS).format(t=table))
+    # A stranger must not wait, so it names its key.
+    text = form.format(t=table, c=draw.choice(CONDITIONS[:-2] if moment == "stranger" else CONDITIONS).format(t=table))
     parameters = [draw.choice(key.parameters)] if moment != "stranger" and draw.random() < 0.4 else []
     if not parameters:
         text = text.replace("?", key.other if moment == "stranger" else draw.choice(key.held))
@@ -421,7 +424,7 @@ def readers_take_no_lock() -> None:
     reader.run("COMMIT")
 
 
-def other_statements_work_as_without_the_option() -> None:
+def odd_statements_answer_as_without_the_proxy() -> None:
     reader = alone.connect()
     conditions = [
         "paid = 1",
@@ -451,6 +454,10 @@ def other_statements_work_as_without_the_option() -> None:
         "SELECT FOUND_ROWS()",
         "SELECT 1 / paid FROM orders WHERE no = 'b'",
         "SHOW WARNINGS",
+        "SELECT SQL_CALC_FOUND_ROWS 1 / a.paid FROM orders a JOIN orders b ON b.no = a.no WHERE a.id = 8 LIMIT 0",
+        "SELECT FOUND_ROWS()",
+        "SELECT 1 / a.paid FROM orders a JOIN seen b ON b.no = a.no JOIN orders c ON c.no = a.no WHERE a.id = 8",
+        "SHOW WARNINGS",
         "SELECT id FROM scratch WHERE id = 7",
         "USE twin",
         "SELECT * FROM side WHERE s = 1",
@@ -459,13 +466,16 @@ def other_statements_work_as_without_the_option() -> None:
     reader.run("SET treaty_xid = ''")
     for client in reader, alone.admin:
         client.run("CREATE TEMPORARY TABLE scratch (id int PRIMARY KEY)", "INSERT INTO scratch VALUES (7)")
-    holder = alone.begin(alone.holder, PAY)
     alone.begin(reader)
     for start in "SELECT 1", "START TRANSACTION READ ONLY":
         for text in start, *texts, "ROLLBACK":
             check_equal(text[:90], *((r.error, r.rows) for r in (reader.query(text), alone.admin.query(text))))
-    opened = reader.execute(reader.prepare("SELECT id FROM orders WHERE paid = ?"), 1, cursor=True)
-    check("a read keeps its cursor", opened.status & CURSOR_EXISTS, opened)
+    holder = alone.begin(alone.holder, PAY)
+    unpaid = reader.prepare("SELECT id FROM orders WHERE paid = ?")
+    reader.run("BEGIN", "SET @treaty_reads = 'undecided'")
+    opened = reader.execute(unpaid, 1, cursor=True)
+    check("a read that opts out keeps its cursor", opened.status & CURSOR_EXISTS, opened)
+    reader.run("ROLLBACK")
     check_equal("a read outside", reader.run("SET treaty_xid = ''", READ).rows, [("1",)])
     alone.end(holder, "rollback")
 
@@ -480,7 +490,7 @@ CASES = [
     one_local_transaction_can_opt_out,
     a_retry_never_meets_its_own_rollback,
     readers_take_no_lock,
-    other_statements_work_as_without_the_option,
+    odd_statements_answer_as_without_the_proxy,
     the_wait_is_the_usual_one,
     readers_share_the_checks_of_a_table_and_see_its_new_key,
     each_spelling_of_a_key_finds_its_holder,

@@ -1,0 +1,70 @@
+#ifndef RM_AGENT_AT_MYSQL_SCANS_H
+#define RM_AGENT_AT_MYSQL_SCANS_H
+
+/*
+ * Extends wait_keys.h to the tables that a statement reads without naming a key.
+ *
+ * For each, the lock check has a scan (base/wire/marks.h) in place of keys. treatyd waits for the branches
+ * that meet it, and tells when the last such one was undone. The argument of wait_keys.h carries
+ * over, because a branch has its marks for as long as its keys: from before its local commit until
+ * after its undo. A branch that registers after the check has not committed before the snapshot,
+ * so only the present holders are waited for.
+ *
+ * A scan must meet every branch that has changed a row which the statement may have found or
+ * missed. It has a group for each column that is narrowed to some values (text/equalities.h):
+ *
+ *  - by constants;
+ *  - by equality with a column of a source, which is a table that is itself narrowed. A query gets
+ *    that column's values. They are those of a committed state, because the same check covers the
+ *    source.
+ *
+ * That query must see the source as the statement does. Under REPEATABLE READ it runs after the
+ * statement, in its snapshot or under its locks. Otherwise it runs before and after, and misses only
+ * a value that both came and went between the two.
+ *
+ * Without a group, a scan meets each branch of the table. So do those for the tables that a view,
+ * a function or a trigger reads. If these are not known, a scan meets each branch of the server.
+ *
+ * Failures set the connection's error.
+ */
+
+#include "rm-agent/at/image/work.h"
+#include "rm-agent/at/text/equalities.h"
+
+/* The tables of one statement. */
+struct scans {
+	struct scanned_table *tables;
+	size_t n;
+	struct lock_keys *keys; /* gets the scans */
+	bool is_any;            /* it has got one */
+	bool is_wide;           /* … that no column narrows */
+	bool is_hidden; /* … for a function or a trigger, which may read the snapshot */
+};
+
+MUST_CHECK int scans_init(struct scans *s, struct work *w, size_t n_tables,
+			  struct lock_keys *keys);
+
+/* Notes w->target as the statement's `table`, whose equalities `e` has just found. With `is_named`,
+ * keys cover its rows, and it can only be a source. */
+MUST_CHECK int scans_note_table(struct scans *s, struct work *w,
+				const struct sql_table *table,
+				struct equalities *e, bool is_named);
+/* Adds the scans of the noted tables. With `only_joins`, leaves out those without a source. */
+MUST_CHECK int scans_add_noted(struct scans *s, struct work *w,
+			       bool only_joins);
+/* Whether a read needs scans_add_noted() also before it runs. */
+bool scans_need_early_joins(const struct work *w);
+
+/* Whether the statement calls a function that may read tables. */
+bool scans_has_reading_call(const struct treaty_at *at,
+			    const struct sql_statement *st);
+/* Whether a write's target has a trigger that may read tables. */
+bool scans_has_reading_trigger(const struct target *target);
+MUST_CHECK int scans_add_calls(struct scans *s, struct work *w);
+MUST_CHECK int scans_add_triggers(struct scans *s, struct work *w,
+				  const struct table *table);
+
+/* The value of an equality. Without work.run, parameters are NULL. */
+struct value scans_given_value(const struct work *w, const struct equality *e);
+
+#endif

@@ -1,0 +1,31 @@
+#ifndef RM_AGENT_AT_SESSION_ROW_MARKS_H
+#define RM_AGENT_AT_SESSION_ROW_MARKS_H
+
+/*
+ * The marks (base/wire/marks.h) of the rows that a branch has changed on MySQL, and of the values that
+ * a reader compares a column with. Two values that the server may take for equal get the same
+ * mark, or one of them gets none.
+ */
+
+#include "undo/lock_keys.h"
+#include "undo/record.h"
+
+#define SHAPE_BITS 16
+
+/* DDL may add, rename or convert a column under an undecided branch, which then lacks its marks.
+ * So a branch has a mark for each bit of a hash of the columns. With `are_others`, this gives those
+ * for the opposite bits, of which a branch with any other hash has one. */
+void row_marks_shape(uint64_t table, const struct table *t, bool are_others,
+		     uint64_t out[SHAPE_BITS]);
+
+/* Whether writers mark the column's values: integers, strings and byte strings. */
+bool row_marks_cover(const struct column *c);
+/* `column` is from mark_of_column(). False if the value has no mark. */
+bool row_marks_value(const struct column *c, uint64_t column, struct value v,
+		     uint64_t *out);
+
+/* Appends the marks of all images, or none if there are too many. `k` is from local_lock_keys(). */
+void row_marks_put(struct buf *out, const struct lock_keys *k,
+		   const struct record *r);
+
+#endif

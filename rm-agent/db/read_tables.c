@@ -176,7 +176,8 @@ static int search_reader(struct table_search *s, enum table_reader reader,
 
 	for (size_t i = 0; rc == OK && i < r.n_rows; i++) {
 		struct definition d = { .schema = db_value(&r, i, 0).data,
-					.text = db_value(&r, i, 1).data };
+					.text = db_value(&r, i, 1).data,
+					.tokens.mem = &s->arena->as_mem };
 
 		rc = d.text.len ? tokens_cut(&d.tokens, &s->arena->as_mem,
 					     SQL_MYSQL, &options, d.text)

@@ -20,6 +20,7 @@ from world import LIMIT_S, LONG, NATIVE, Relay, fetch, until
 CASES = []
 XID, FAIL = {"do": "xid"}, {"do": "fail"}
 READ = "SELECT count(*) FROM items WHERE id = 'nobody'"  # it fits no undecided row, so it never waits
+MAY_FAIL = "/* may fail */ "  # the step `sql` ignores the error of a statement that starts so
 BRIEFLY_MS = 150  # the retry time of a client that is meant to give up
 
 

@@ -25,6 +25,7 @@ import barrier_cases  # noqa: E402, F401
 import block_cases  # noqa: E402, F401
 import capacity_cases  # noqa: E402, F401
 import cases  # noqa: E402
+import cause_cases  # noqa: E402, F401
 import deadlock_cases  # noqa: E402, F401
 import direct_cases  # noqa: E402, F401
 import error_cases  # noqa: E402, F401

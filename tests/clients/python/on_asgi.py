@@ -36,7 +36,8 @@ def psycopg_hook(pool):
         async with pool.connection() as db:
             await db.set_autocommit(local == "auto")
             for statement in statements:
-                cursor = await db.execute(statement, values)
+                with steps.allowing(statement):
+                    cursor = await db.execute(statement, values)
             if local == "rollback":
                 await db.rollback()
             return None if values is None else (await cursor.fetchone())[0]
@@ -52,7 +53,8 @@ def sqlalchemy_hook(db, driver):
             if local == "auto":
                 await connection.execution_options(isolation_level="AUTOCOMMIT")
             for statement in statements:
-                result = await connection.execute(steps.clause_of(statement), values)
+                with steps.allowing(statement):
+                    result = await connection.execute(steps.clause_of(statement), values)
             if local == "commit":
                 await connection.commit()
             return None if values is None else result.scalar()

@@ -15,7 +15,7 @@ from django.db import connections, transaction
 from django.http import HttpRequest, JsonResponse, StreamingHttpResponse
 from django.urls import include, path
 from django.utils.deprecation import MiddlewareMixin
-from steps import ENV, PEERS, Decline, Service, database, sqlalchemy_hook, wsgi_server
+from steps import ENV, PEERS, Decline, Service, allowing, database, sqlalchemy_hook, wsgi_server
 
 import treaty.django
 import treaty.requests
@@ -71,7 +71,8 @@ def run_sql(alias, statements, local, values=None):
     try:
         with nullcontext() if local == "auto" else transaction.atomic(alias):
             for statement in statements:
-                result = execute(connections[alias], statement, values)
+                with allowing(statement):
+                    result = execute(connections[alias], statement, values)
             if local == "rollback":
                 transaction.set_rollback(True, alias)
         return None if values is None else result

@@ -7,7 +7,7 @@ from http import HTTPStatus
 
 import httpx
 from psycopg_pool import ConnectionPool
-from steps import ENV, PEERS, Decline, Service, connect_args, engine, sqlalchemy_hook, wsgi_server
+from steps import ENV, PEERS, Decline, Service, allowing, connect_args, engine, sqlalchemy_hook, wsgi_server
 
 import treaty.httpx
 import treaty.psycopg
@@ -31,7 +31,8 @@ def psycopg_hook():
         with pool.connection() as db:
             db.autocommit = local == "auto"
             for statement in statements:
-                cursor = db.execute(statement, values)
+                with allowing(statement):
+                    cursor = db.execute(statement, values)
             if local == "rollback":
                 db.rollback()
             return None if values is None else cursor.fetchone()[0]

@@ -37,6 +37,10 @@ if ENV.get("TEST_MODE"):
     treaty.testing.start_suite()
 
 
+def allowing(statement):
+    return suppress(*[Exception] * str(statement).startswith("/* may fail */"))
+
+
 def leave_open(statements: list[str]) -> None:
     from treaty.psycopg import Connection  # some modules run without psycopg 3
 
@@ -308,7 +312,8 @@ def sqlalchemy_hook(db, driver):
             if local == "auto":
                 connection.execution_options(isolation_level="AUTOCOMMIT")
             for statement in statements:
-                result = connection.execute(clause_of(statement), values)
+                with allowing(statement):
+                    result = connection.execute(clause_of(statement), values)
             if local == "commit":
                 connection.commit()
             return None if values is None else result.scalar()

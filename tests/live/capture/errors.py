@@ -149,7 +149,10 @@ def test_an_error_does_not_wait_for_other_changes(w):
         db.root.sql(RESET)
         for write in BYSTANDERS:
             hold(db, write)
-        for text, state in (*TRUE_ERRORS, *[("SELECT debit(1, 200)", "23514"), ("SELECT pay(1, 200)", "P0001")] * is_native):
+        for text, state in (
+            *TRUE_ERRORS,
+            *[("SELECT debit(1, 200)", "23514"), ("SELECT pay(1, 200)", "P0001")] * is_native,
+        ):
             attempt = Attempt(db, is_native, text)
             error = db.session.attempt(text)
             check_equal(f"the error of {text}", error.state, state)

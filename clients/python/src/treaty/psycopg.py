@@ -237,6 +237,8 @@ class _Hook(psycopg.BaseConnection[Any]):
         session = self._treaty
         await self._end_batch()
         if session.is_direct and not session.is_involved and not current_binding().xid:
+            if gen.__name__ == "_enter_gen" and session.link.status() is not Status.IDLE:  # type: ignore[attr-defined]
+                session.savepoints.lose_track()
             return await self._send(gen)
         commands = self._recorded = []
         try:

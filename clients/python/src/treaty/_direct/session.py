@@ -29,6 +29,7 @@ from .._calls.execution import open_key
 from .._context import WRITE, Binding, current_binding
 from .._errors import Conflict, Error, can_repeat, conflict_row, row_token, sqlstate
 from .._io import BlockingContext, run
+from .failures import Savepoints, fields_of, replaces
 from .links import Link, Query, Status
 from .probes import is_clear
 from .rows import discard_rows, is_server_side, replay_copy, spool_copy
@@ -57,7 +58,7 @@ _ESCAPES = (
     " transaction, and PREPARE TRANSACTION is not supported; send each statement by itself"
 )
 VERSION_MIN = 5  # of capture's functions
-REREAD_VERSION = 6  # the first with after_read_or_repeat()
+REREAD_VERSION = 6  # the first with after_read_or_repeat() and after_error()
 REREADS_MAX = 10
 _CREATES = re.compile(r"\b(?:DECLARE|INTO)\b", re.IGNORECASE)  # a plan does not show these effects
 _OUTDATED = 'refused: capture\'s functions in this database are too old for this package; run "treaty at install" again'
@@ -155,6 +156,7 @@ class Session:
         self._is_strict: bool | None = None
         self._probes: bool | None = None
         self._local: _Local | None = None
+        self.savepoints = Savepoints()
 
     # Detection
 
@@ -265,6 +267,8 @@ class Session:
             await link.flush()
             await self.settle()
         is_involved = binding.xid or self._local
+        if not is_involved and "savepoint" in sql.lower():
+            self.savepoints.lose_track()
         if not is_involved and (binding.must_not_write or self._is_strict is False):
             return None
         text = classify(sql, "\\" in sql and link.setting("standard_conforming_strings") == "off")
@@ -357,6 +361,37 @@ class Session:
             binding.conflict_row = row_token(verdict.get("row")) or binding.conflict_row
             raise self.link.error("40001" if reason == "deadlock" else "25000", verdict["message"]) from error
 
+    @asynccontextmanager
+    async def _awaiting_causes(self, probe: Callable[[], Awaitable[object]] | None = None) -> AsyncIterator[None]:
+        """Surrounds a statement. Its error waits for the undecided changes that may have caused it."""
+        sent = time.monotonic()
+        try:
+            yield
+        except Exception as error:
+            await self.link.note_failure(error)
+            if self._probes and self._target.version >= REREAD_VERSION and (fields := fields_of(error)):
+                await self._await_causes(fields | {"age_ms": (time.monotonic() - sent) * 1000}, probe)
+            raise
+
+    async def _await_causes(self, fields: Mapping[str, Any], probe: Callable[[], Awaitable[object]] | None) -> None:
+        """Raises unless the error stands. The local transaction is then aborted as before."""
+        local, link, rewind = self._local, self.link, self.savepoints.rewind_sql()
+        if not (rewind and local and local.xid and local.binding and link.status() is Status.FAILED):
+            return
+        join, refusal = self._join_sql(local.xid, local.binding), local.refusal
+        local.refusal = link.error("25000", "the wait after an error was interrupted; roll back")
+        try:
+            await link.command(f"{rewind}; {join}; SELECT treaty_at.after_error({_json_literal(fields)})")
+            if probe:
+                await probe()
+            await link.command("SELECT treaty_at.fail_again()")
+        except Exception as failure:
+            await link.note_failure(failure)
+            if link.status() is Status.FAILED:
+                local.refusal = refusal
+            if replaces(failure):
+                raise
+
     async def _run_pipelined(self, binding: Binding, text: Text, pipeline: Pipeline) -> bool:
         """One attempt at a write in autocommit, as capture/12_direct.sql shows. False if _step() must run it."""
         xid = binding.xid
@@ -365,11 +400,13 @@ class Session:
         if await self.probes() and text.scans:
             return False
         local = self._local = _Local(is_wrapper=True, binding=binding, xid=xid, membership=_Membership.JOINED)
+        self.savepoints.clear()
         try:
-            local.registration = await pipeline(
-                ("BEGIN", self._join_sql(xid, binding, in_pipeline=True)),
-                ("SET CONSTRAINTS ALL IMMEDIATE", f"SELECT treaty_at.seal_wrapped('{xid}')"),
-            )
+            async with self._awaiting_causes():
+                local.registration = await pipeline(
+                    ("BEGIN", self._join_sql(xid, binding, in_pipeline=True)),
+                    ("SET CONSTRAINTS ALL IMMEDIATE", f"SELECT treaty_at.seal_wrapped('{xid}')"),
+                )
             local.is_sealed = True
             async with self._committing():
                 await self.link.command("COMMIT")
@@ -424,6 +461,8 @@ class Session:
             or (kind is Kind.ESCAPE and (binding.xid or self._local and self._local.binding))
         ):
             raise link.error("0A000", _ESCAPES)
+        if link.status() is Status.IDLE:
+            self.savepoints.clear()
         if wraps := self._needs_wrapper(text):
             self._local = _Local(is_wrapper=True)
         try:
@@ -431,6 +470,7 @@ class Session:
                 async with self._committing():
                     yield False
                     await link.flush()
+                self.savepoints.clear()
                 return
             if self._local and kind in (Kind.ROLLBACK_TO, Kind.ESCAPE):
                 self._local.membership = _Membership.MUST_REJOIN if self._local.binding else _Membership.NONE
@@ -454,13 +494,16 @@ class Session:
                     is_probed = must_wait and (self._probes or lock) and text.scans
                     if is_probed and await self._before_read(sql, text, query):
                         waits.append("after_read()")
-                    yield bool(text.lock if is_hooked else waits)
+                    probe = partial(self._before_read, sql, text, query, compiles=False) if text.scans else None
+                    async with self._awaiting_causes(probe):
+                        yield bool(text.lock if is_hooked else waits)
                 except Exception as error:
                     await link.note_failure(error)
                     if not binding.xid and sqlstate(error) == "0A000":  # the role may have become strict
                         self._is_strict, self._target.strict_until = None, 0
                     raise
                 await link.note_success(kind)
+                self.savepoints.note(kind, sql)
                 if waits:
                     await self._wait_for_rows(waits, discard, rereads)
             if wraps:
@@ -547,13 +590,13 @@ class Session:
         local.cursor_lock = max(local.cursor_lock, text.cursor_lock)
         return max(text.lock, local.cursor_lock) if text.fetches else text.lock
 
-    async def _before_read(self, sql: str, text: Text, query: Query | None) -> bool:
+    async def _before_read(self, sql: str, text: Text, query: Query | None, compiles: bool = True) -> bool:
         """True if after_read() must follow the statement."""
         if text.scans is Scans.CODE:
-            literal = re.sub(r"['\\]", r"\g<0>\g<0>", json.dumps([{"Call": sql}]))
-            return await self.link.test(f"treaty_at.before_read(E'{literal}')")
+            return await self.link.test(f"treaty_at.before_read({_json_literal([{'Call': sql}])})")
         if query and text.scans is Scans.PLAN and isinstance(query.rows, Sequence) and len(query.rows) <= PLANS_MAX:
-            return any([await self._probe(query, values) for values in query.rows])
+            probe = self._probe if compiles else self.link.before_read
+            return any([await probe(query, values) for values in query.rows])
         return await self.link.test("treaty_at.before_read(NULL)")
 
     async def _probe(self, query: Query, values: Any) -> bool:
@@ -652,7 +695,8 @@ class Session:
                     raise local.refusal
                 if local.membership is _Membership.MUST_REJOIN:
                     await link.command(self._join_sql(local.xid, local.binding))
-                body = local.registration if local.is_sealed else await link.value(f"treaty_at.seal('{local.xid}')")
+                async with self._awaiting_causes():  # of a deferred constraint
+                    body = local.registration if local.is_sealed else await link.value(f"treaty_at.seal('{local.xid}')")
                 if body and _ONLY_LOCKS.search(body):
                     await self._register_locks(local.binding, body)
                     body = None
@@ -706,6 +750,7 @@ class Session:
     async def settle(self) -> None:
         """Notices that the local transaction has ended. The database has refused a COMMIT that was not sealed."""
         if self._local and (status := self.link.status()) in (Status.IDLE, Status.GONE):
+            self.savepoints.clear()
             await (self.abandon() if status is Status.GONE else self._end("rolled_back"))
 
     async def abandon(self) -> None:
@@ -767,6 +812,10 @@ class Session:
         except Error as error:
             state = "40001" if isinstance(error, Conflict) else "25000" if error.status in (404, 409, 410) else "58000"
             raise self.link.error(state, str(error)) from error
+
+
+def _json_literal(value: object) -> str:
+    return "E'" + re.sub(r"['\\]", r"\g<0>\g<0>", json.dumps(value)) + "'"
 
 
 def _path(xid: str) -> str:

@@ -1,0 +1,75 @@
+"""What a direct session needs to make an error wait; clients/README.md has the steps, under "Errors that wait"."""
+
+import re
+from typing import Any
+
+from .._errors import _causes, sqlstate
+from .sql import Kind
+
+# These classes of SQLSTATE do not depend on a row's values.
+_OTHER_CAUSE = re.compile(r"0[8A]|2[5-8]|3[4BDF]|4[02]|5|XX")
+_OUTCOMES = ("08", "25", "40", "55", "57")
+_SAVEPOINT_NAME = re.compile(r'\b(?:SAVEPOINT|RELEASE|TO)(?:\s+SAVEPOINT)?\s+((?:"[^"]*")+|[\w$]+)', re.IGNORECASE)
+# Each field's name for capture, in psycopg's diagnostics, and in asyncpg's error.
+_FIELDS = (
+    ("schema", "schema_name", "schema_name"),
+    ("table", "table_name", "table_name"),
+    ("constraint", "constraint_name", "constraint_name"),
+    ("detail", "message_detail", "detail"),
+    ("context", "context", "context"),
+)
+
+
+def fields_of(error: BaseException) -> dict[str, Any] | None:
+    """The fields of a server's error that an undecided change can cause, or None for any other."""
+    state = sqlstate(error)
+    if not isinstance(state, str) or _OTHER_CAUSE.match(state):
+        return None
+    for cause in _causes(error):
+        if diag := getattr(cause, "diag", None):
+            return {"state": state} | {name: getattr(diag, field) for name, field, _ in _FIELDS}
+        if hasattr(cause, "severity"):
+            return {"state": state} | {name: getattr(cause, field, None) for name, _, field in _FIELDS}
+    return None
+
+
+def replaces(failure: BaseException) -> bool:
+    """True if the wait has failed, so that the statement's own error does not count."""
+    return str(sqlstate(failure)).startswith(_OUTCOMES)
+
+
+class Savepoints:
+    """Those of the open local transaction."""
+
+    def __init__(self) -> None:
+        self._names: list[str] | None = []
+
+    def clear(self) -> None:
+        self._names = []
+
+    def lose_track(self) -> None:
+        self._names = None
+
+    def note(self, kind: Kind, sql: str) -> None:
+        """Follows a statement that has succeeded."""
+        if kind is Kind.ROLLBACK:
+            return self.clear()
+        if kind in (Kind.PASSIVE, Kind.QUERY, Kind.BEGIN) or self._names is None:
+            return
+        match = None if kind is Kind.ESCAPE else _SAVEPOINT_NAME.search(sql)
+        name = match and (match[1] if match[1].startswith('"') else f'"{match[1].lower()}"')
+        if name and kind is Kind.SAVEPOINT:
+            self._names.append(name)
+        elif name in self._names:
+            while self._names.pop() != name:
+                pass
+            if kind is Kind.ROLLBACK_TO:
+                self._names.append(name)
+        else:
+            self._names = None
+
+    def rewind_sql(self) -> str | None:
+        """Takes an aborted transaction back to where it has already fallen. None if that is unknown."""
+        if self._names is None:
+            return None
+        return f"ROLLBACK TO {self._names[-1]}" if self._names else "ROLLBACK AND CHAIN"

@@ -872,8 +872,8 @@ def hook_follows_the_blocks_of_one_request(s, hook):
 @case
 def hook_leaves_the_connection_usable_after_an_error(s, hook):
     s.need_proxy(hook)
-    p = unique()
     for local in ("auto", "commit", "commit"):
+        p = unique()  # right after the rollback of a key, its duplicate counts as a conflict
         (xid,) = s.run(block(sql(hook, local, insert(p), insert(p))), error="database")
         assert s.error["code"] in ("23505", "1062"), s.error
         same((s.tc.outcome(xid), s.items(hook, p)), ("Rollbacked", set()))

@@ -9,7 +9,13 @@ from .sql import Kind
 # These classes of SQLSTATE do not depend on a row's values.
 _OTHER_CAUSE = re.compile(r"0[8A]|2[5-8]|3[4BDF]|4[02]|5|XX")
 _OUTCOMES = ("08", "25", "40", "55", "57")
-_SAVEPOINT_NAME = re.compile(r'\b(?:SAVEPOINT|RELEASE|TO)(?:\s+SAVEPOINT)?\s+((?:"[^"]*")+|[\w$]+)', re.IGNORECASE)
+_PADDING = r"(?:[\s;]|--[^\n\r]*+|/\*[^*]*+\*/)*+"
+# It matches only a name that the server neither shortens nor folds by its locale.
+_SAVEPOINT_NAME = re.compile(
+    _PADDING + r"(?:SAVEPOINT|(?:RELEASE|ROLLBACK(?:\s+\w+)?\s+TO)(?:\s+SAVEPOINT)?)\s+"
+    r'("[ !#-~]{1,63}"|[a-z_][\w$]{0,62})' + _PADDING,
+    re.IGNORECASE | re.ASCII,
+)
 # Each field's name for capture, in psycopg's diagnostics, and in asyncpg's error.
 _FIELDS = (
     ("schema", "schema_name", "schema_name"),
@@ -35,7 +41,7 @@ def fields_of(error: BaseException) -> dict[str, Any] | None:
 
 def replaces(failure: BaseException) -> bool:
     """True if the wait has failed, so that the statement's own error does not count."""
-    return str(sqlstate(failure)).startswith(_OUTCOMES)
+    return str(sqlstate(failure) or "08").startswith(_OUTCOMES)
 
 
 class Savepoints:
@@ -56,7 +62,7 @@ class Savepoints:
             return self.clear()
         if kind in (Kind.PASSIVE, Kind.QUERY, Kind.BEGIN) or self._names is None:
             return
-        match = None if kind is Kind.ESCAPE else _SAVEPOINT_NAME.search(sql)
+        match = None if kind is Kind.ESCAPE else _SAVEPOINT_NAME.fullmatch(sql)
         name = match and (match[1] if match[1].startswith('"') else f'"{match[1].lower()}"')
         if name and kind is Kind.SAVEPOINT:
             self._names.append(name)

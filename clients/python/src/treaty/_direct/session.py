@@ -514,6 +514,8 @@ class Session:
             elif joins and binding.xid:
                 await self._note_writes(binding, text)
         except BaseException as error:
+            if kind is Kind.ESCAPE or kind not in NO_CONTROL and not sqlstate(error):  # the server may have run it
+                self.savepoints.lose_track()
             if wraps and self._local:
                 await self._abort(error)
             raise
@@ -695,7 +697,8 @@ class Session:
                     raise local.refusal
                 if local.membership is _Membership.MUST_REJOIN:
                     await link.command(self._join_sql(local.xid, local.binding))
-                async with self._awaiting_causes():  # of a deferred constraint
+                self.savepoints.clear()  # a deferred constraint's error ends them all
+                async with self._awaiting_causes():
                     body = local.registration if local.is_sealed else await link.value(f"treaty_at.seal('{local.xid}')")
                 if body and _ONLY_LOCKS.search(body):
                     await self._register_locks(local.binding, body)

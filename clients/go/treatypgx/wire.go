@@ -205,7 +205,8 @@ func (w *wire) examine(s *watch) error {
 		}
 		return nil
 	}
-	if s.held = append(s.held, message...); s.streaming {
+	// Finish may replace an error. Only a COPY needs it earlier, and pgx then keeps the last one.
+	if s.held = append(s.held, message...); s.streaming && (s.err == nil || s.copies) {
 		w.release(s)
 	}
 	return nil
@@ -229,7 +230,7 @@ func (w *wire) finish(s *watch) {
 		s.unchecked = s.unchecked && err != nil
 		w.release(s)
 	} else {
-		if s.streaming && !s.copies && err != s.err {
+		if s.streaming && !s.copies && s.err == nil {
 			s.statement.Lose(err)
 		}
 		if w.err == nil || scope.SQLState(err) != "" {

@@ -207,8 +207,11 @@ func (s copyStmt) finish(err error) error {
 
 func (s copyStmt) ExecContext(ctx context.Context, args []driver.NamedValue) (driver.Result, error) {
 	result, err := s.exec(handled(ctx), args)
-	if len(args) == 0 && err == nil {
-		err = s.finish(nil)
+	if len(args) == 0 {
+		if err != nil {
+			_ = s.Stmt.Close() // after an early error, the COPY still occupies the connection
+		}
+		err = s.finish(err)
 	}
 	return result, err
 }

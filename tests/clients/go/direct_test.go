@@ -670,3 +670,70 @@ func TestACalleesLocalCommitDoesNotWaitForTheCoordinatorsDisk(t *testing.T) {
 		same(t, items(t, captured, p), "0 1 2 3 4")
 	})
 }
+
+// checkErrorsWait gives each call an UPDATE that meets an undecided duplicate, and one that meets a committed one.
+func checkErrorsWait(t *testing.T, calls ...func(ctx context.Context, query, id string) error) {
+	p, client := rand.Text(), newClient()
+	must(direct(t, captured).Exec("INSERT INTO items VALUES ($1), ($1 || 'old')", p))
+	holder := must(client.Begin(background, "holder", treaty.TxOptions{}))
+	must(connect(t, serverURL).Exec(treaty.WithXID(background, holder), addItem, p+"new"))
+	for _, call := range calls {
+		for suffix, expected := range map[string]string{"new": "40001", "old": "23505"} {
+			var failure interface{ SQLState() string }
+			err := ended(t, func(ctx context.Context) error {
+				return call(ctx, "UPDATE items SET id = id || '"+suffix+"' WHERE id = $1 RETURNING n", p)
+			})
+			same(t, errors.As(err, &failure), true)
+			same(t, failure.SQLState(), expected)
+		}
+	}
+	must(0, client.Rollback(background, holder, "test"))
+}
+
+func TestTheErrorOfEachKindOfCallWaits(t *testing.T) {
+	for _, mode := range []string{"cache_statement", "cache_describe", "describe_exec", "exec", "simple_protocol"} {
+		conn := connect(t, serverURL+"?default_query_exec_mode="+mode+impatient)
+		checkErrorsWait(t, func(ctx context.Context, query, id string) error {
+			return conn.QueryRow(ctx, strings.Replace(query, "$1", "@id", 1), pgx.NamedArgs{"id": id}).Scan(new(int))
+		}, func(ctx context.Context, query, id string) error {
+			return conn.SendBatch(ctx, batchOf(query, "none", id)).Close()
+		}, func(ctx context.Context, query, id string) error {
+			return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
+				must(tx.Exec(ctx, addItem, rand.Text()))
+				return pgx.BeginFunc(ctx, tx, func(nested pgx.Tx) error { return errorOf(nested.Exec(ctx, query, id)) })
+			})
+		})
+	}
+	for _, driver := range []string{"pgx", "postgres"} {
+		db := must(treatysql.Open(driver, serverURL+"?sslmode=disable"+impatient))
+		defer db.Close()
+		checkErrorsWait(t, func(ctx context.Context, query, id string) error {
+			tx := must(db.BeginTx(ctx, nil))
+			defer tx.Rollback()
+			must(tx.ExecContext(ctx, addItem, rand.Text()))
+			return must(tx.PrepareContext(ctx, query)).QueryRowContext(ctx, id).Scan(new(int))
+		})
+	}
+}
+
+func TestALocalTransactionCannotCommitAfterAnInterruptedWaitOfAnError(t *testing.T) {
+	eachDriver(t, serverURL, func(t *testing.T, h hook, _ reader) {
+		p, client, admin := rand.Text(), newClient(), direct(t, captured)
+		holder := must(client.Begin(background, "holder", treaty.TxOptions{}))
+		must(0, h.exec(treaty.WithXID(background, holder), "INSERT INTO items VALUES ('"+p+"held')"))
+		err := ended(t, func(ctx context.Context) error {
+			return h.transact(ctx, func(exec execFunc) error {
+				must(0, exec(ctx, "INSERT INTO items VALUES ('"+p+"')"))
+				brief, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+				defer cancel()
+				err := exec(brief, "UPDATE items SET id = id || 'held' WHERE id = '"+p+"'")
+				same(t, err == nil || strings.Contains(err.Error(), "duplicate"), false)
+				_ = exec(ctx, "INSERT INTO items VALUES ('"+p+"later')")
+				return nil
+			})
+		})
+		same(t, err != nil, true)
+		same(t, value(admin, "SELECT count(*) FROM items WHERE id IN ('"+p+"', '"+p+"later')"), "0")
+		must(0, client.Rollback(background, holder, "test"))
+	})
+}

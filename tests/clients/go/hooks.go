@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"os"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -37,7 +38,7 @@ func (h hook) run(ctx context.Context, local string, statements []string) error 
 	errRollBack := errors.New("roll back")
 	work := func(exec execFunc) error {
 		for _, statement := range statements {
-			if err := exec(ctx, statement); err != nil {
+			if err := exec(ctx, statement); err != nil && !strings.HasPrefix(statement, "/* may fail */") {
 				return err
 			}
 		}

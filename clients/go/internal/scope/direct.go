@@ -146,6 +146,7 @@ type local struct {
 	key          string  // of its open work at the coordinator
 	effect       *Effect // in an execution, which needs no such key
 	refusal      error   // it has written, and must not commit
+	savepoints   savepoints
 }
 
 // NewDirect returns the state of a connection that is not in a transaction.
@@ -197,8 +198,8 @@ type Statement struct {
 	Text
 	// Wrapped is true if Finish commits the statement.
 	Wrapped bool
-	// Watched is true if Finish can fail although the statement has not, as it can if Wrapped.
-	// The hook must then call it before the application learns of a success.
+	// Watched is true if Finish can fail although the statement has not, as it can if Wrapped, or can replace its error.
+	// The hook must then call it before the application learns of the result.
 	Watched bool
 	// Waits is true if Finish waits for the holders of the rows that the statement has locked or read,
 	// or if the extension's hook may do so after the last locked row.
@@ -211,6 +212,8 @@ type Statement struct {
 	ctx             context.Context
 	scope           *Scope
 	queries         []string
+	arguments       Explainer // the Conn of Start, if it is one
+	sent            time.Time
 	plans           []any    // nil waits for whole tables
 	key             probeKey // zero if the call cannot have a compiled probe
 	compiled        *boundProbe
@@ -245,6 +248,7 @@ func (d *Direct) Start(ctx context.Context, conn Conn, queries ...string) (*Stat
 	if status := conn.Status(); status != Unknown {
 		d.setStatus(status)
 	}
+	st.arguments, _ = conn.(Explainer)
 	if err := d.start(conn, st, queries); err != nil {
 		err = st.endNoWait(conn, err)
 		st.ExplainCancel(err)
@@ -258,7 +262,7 @@ func (d *Direct) Start(ctx context.Context, conn Conn, queries ...string) (*Stat
 		st.inFlight.Finish(err)
 		return st, err
 	}
-	d.current = st
+	d.current, st.sent = st, time.Now()
 	return st, nil
 }
 
@@ -383,6 +387,7 @@ func (st *Statement) planWait() {
 	if l.cursorLock.raise(st.CursorLock); st.Fetches {
 		st.Lock.raise(l.cursorLock)
 	}
+	st.Watched = st.Watched || st.MayWrite && st.direct.errorsWait()
 	if l.hooked {
 		// A conflict can follow a row, and Finish must see it.
 		st.Waits, st.compiled = st.Lock != NoLock, nil
@@ -557,7 +562,10 @@ func (d *Direct) prepareCommit(ctx context.Context, conn Conn) (err error) {
 		err = d.join(ctx, conn, "", l.scope)
 	}
 	if err == nil && d.status != Failed {
+		sent := time.Now()
 		body, err = conn.Query(ctx, "SELECT treaty_at.seal('"+l.scope.XID+"')")
+		l.savepoints = savepoints{} // a deferred constraint's error ends them all
+		err = d.awaitCauses(ctx, conn, nil, sent, err)
 	}
 	if d.status == Failed || SQLState(err) == "25P02" {
 		// The COMMIT will roll back, and each driver has its own way to say so.
@@ -610,8 +618,12 @@ func (st *Statement) Finish(conn Conn, changed, repeatable bool, err error) (aga
 	if d.current != st {
 		return false, err
 	}
-	if err == nil && st.Waits {
+	d.local.savepoints.note(st.Kind, st.queries, err)
+	if err != nil && st.Watched {
+		err = d.awaitCauses(st.ctx, conn, st, st.sent, err)
+	} else if err == nil && st.Waits {
 		if again, err = st.waitForHolders(conn, repeatable); again {
+			st.sent = time.Now()
 			return true, nil
 		}
 	}
@@ -628,6 +640,7 @@ func (st *Statement) Finish(conn Conn, changed, repeatable bool, err error) (aga
 			}
 			if err == nil {
 				st.planWait()
+				st.sent = time.Now()
 				return true, nil
 			} else if st.Wrapped {
 				conn.Rollback()

@@ -16,7 +16,7 @@ const (
 	explainPrefix = "EXPLAIN (VERBOSE, FORMAT JSON) "
 	explainedMax  = 100 // statements of a batch
 
-	rereadVersion = 6 // the first with after_read_or_repeat()
+	rereadVersion = 6 // the first with after_read_or_repeat() and after_error()
 	rereadsMax    = 10
 )
 
@@ -33,7 +33,7 @@ type Explainer interface {
 	Explain(ctx context.Context, index int, sql string) (string, error)
 }
 
-// Replayer is a Conn that repeats a call below its driver. It uses the earlier plans, but a compiled probe has left none.
+// Replayer is a Conn that repeats a call below its driver. It uses the earlier plans, but a compiled probe or the extension leaves none.
 type Replayer interface {
 	// ExplainRequest runs the call's only query behind a prefix, and returns its only value, or "" if it cannot.
 	ExplainRequest(prefix, query string) (string, error)
@@ -137,11 +137,9 @@ func (st *Statement) probePlans(conn Conn) error {
 		if err := st.explain(explainer); err != nil {
 			return err
 		}
-	} else if replayer, ok := conn.(Replayer); ok && st.plans == nil && st.compiled != nil {
-		if plan, err := replayer.ExplainRequest(explainPrefix, st.key.text); err != nil {
+	} else if replayer, ok := conn.(Replayer); ok && st.plans == nil {
+		if err := st.explainRequest(replayer); err != nil {
 			return err
-		} else if plan != "" {
-			st.plans = []any{plan}
 		}
 	}
 	if st.compiled != nil {
@@ -159,6 +157,22 @@ func (st *Statement) probePlans(conn Conn) error {
 		if st.key.text != "" {
 			st.direct.target.compiled.count(st.key)
 		}
+	}
+	return err
+}
+
+// explainRequest sets the plan of a call's only query, if it can.
+func (st *Statement) explainRequest(conn Replayer) error {
+	if st.arguments == nil || len(st.queries) != 1 || !hasPlan(st.Text, st.queries[0]) {
+		return nil
+	}
+	query := st.arguments.Binding(st.ctx, st.queries[0]).Query
+	if query == "" {
+		return nil
+	}
+	plan, err := conn.ExplainRequest(explainPrefix, query)
+	if plan != "" {
+		st.plans = []any{plan}
 	}
 	return err
 }

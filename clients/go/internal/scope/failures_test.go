@@ -1,0 +1,42 @@
+package scope
+
+import (
+	"errors"
+	"os"
+	"strings"
+	"testing"
+)
+
+func TestSavepointsAgreeWithTheSharedCases(t *testing.T) {
+	cases, err := os.ReadFile("testdata/savepoint_cases.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, line := range strings.Split(string(cases), "\n") {
+		if line == "" || line[0] == '#' {
+			continue
+		}
+		var s savepoints
+		parts := strings.Split(line, " | ")
+		for _, sql := range parts[1:] {
+			s.note(Describe(false, sql).Kind, []string{sql}, nil)
+		}
+		if got := s.rewind(); got != strings.TrimPrefix(parts[0], "nothing") {
+			t.Errorf("%s: got %q", line, got)
+		}
+	}
+}
+
+type stateError string
+
+func (e stateError) Error() string    { return string(e) }
+func (e stateError) SQLState() string { return string(e) }
+
+func TestOnlyTheServersErrorProvesThatNoSavepointWasSet(t *testing.T) {
+	for err, expected := range map[error]string{stateError("25P02"): "ROLLBACK AND CHAIN", errors.New("timeout"): ""} {
+		var s savepoints
+		if s.note(TextSavepoint, []string{"SAVEPOINT a"}, err); s.rewind() != expected {
+			t.Errorf("after %v: got %q", err, s.rewind())
+		}
+	}
+}

@@ -20,6 +20,7 @@ import { conflictRow, isConflict, TreatyError } from './errors.js';
 import { escapeRefusal, mismatchError, startStatement, startWrite, type Verb, verbOf } from './hook.js';
 import { classify, Lock, scansOf, type Text } from './pg-text.js';
 import { ProbeCache } from './probes/cache.js';
+import { fieldsOf, replaces, Savepoints } from './probes/failures.js';
 import { type BoundText, isCompilable } from './probes/values.js';
 import type { ValuesOf } from './receipts/swallowed.js';
 import type { Finish, Scope } from './scope.js';
@@ -77,7 +78,7 @@ const CAPTURE_VERSION_MIN = 5;
 const STRICT_SETTING =
 	"SELECT coalesce(nullif(pg_catalog.current_setting('treaty.strict', true), ''), treaty_at.is_enforced()::text)";
 const AFTER_READ = 'treaty_at.after_read()';
-/** The first version with after_read_or_repeat(). */
+/** The first version with after_read_or_repeat() and after_error(). */
 const REREAD_VERSION = 6;
 const REREADS_MAX = 10;
 /** A plan does not show these effects. */
@@ -212,8 +213,9 @@ interface Local {
 	written?: { finish: Finish | undefined; work: OpenWork | undefined };
 	/** Of the cursors that it has declared. */
 	cursorLock?: number;
+	savepoints?: Savepoints;
 	/** Why it must not commit. */
-	doomed?: Error;
+	doomed?: Error | undefined;
 	/** Its COMMIT was issued, and ends it even if that fails. */
 	ending?: true;
 }
@@ -251,6 +253,7 @@ export class DirectSession {
 			else await this.#runInAutocommit(issued, call);
 		} catch (error) {
 			failure = error as Error;
+			local?.savepoints?.note(issued.text.kind, issued.sql, error);
 			if ((Object(error) as ServerError).code === '57014') await issued.coordinator?.explainCancel(failure);
 			// The role may have become strict.
 			if (issued.xid === undefined && (Object(error) as ServerError).code === '0A000') delete this.role.strict;
@@ -316,7 +319,7 @@ export class DirectSession {
 		for (let pauseMs = REPEAT_MS.first; ; pauseMs = Math.min(pauseMs * 2, REPEAT_MS.max)) {
 			let step = 'statement' as 'statement' | 'seal' | 'commit';
 			try {
-				await this.#join(xid, issued, 'BEGIN; ');
+				await this.#join(xid, issued.scope, 'BEGIN; ');
 				await this.#withNowait(issued, async () => {
 					const { tag, wait } = await this.#send(issued, call, issued.text.lock);
 					step = 'seal';
@@ -352,18 +355,20 @@ export class DirectSession {
 			this.#local = { xid: undefined, joined: false };
 		}
 		const local = this.#local;
+		const savepoints = local && (local.savepoints ??= new Savepoints());
 		if (!local || xid === undefined || !enters) {
 			// A ROLLBACK TO may undo the mark, and the end of the transaction does.
 			if (local?.xid === undefined && !enters && text.kind !== 'passive') this.#local = undefined;
 			if (text.locksTable && xid !== undefined && !local?.joined && this.wire.status === 'open')
 				await nameLocker(this.wire, xid);
 			const tag = await call.send();
+			if (tag !== undefined) savepoints?.note(text.kind, issued.sql);
 			if (text.kind === 'rollback' && tag !== undefined) await this.#endLocal('rolled_back');
 			return;
 		}
 
 		if (!local.written) Object.assign(local, { scope: issued.scope, coordinator: issued.coordinator });
-		if (!local.joined) await this.#join(xid, issued);
+		if (!local.joined) await this.#join(xid, issued.scope);
 		local.joined = true;
 		local.cursorLock = Math.max(local.cursorLock ?? Lock.NONE, text.cursorLock);
 		const lock = text.fetches ? Math.max(text.lock, local.cursorLock) : text.lock;
@@ -372,6 +377,7 @@ export class DirectSession {
 			if (tag !== undefined && wait) await this.#wait(wait, call);
 			return tag;
 		});
+		if (tag !== undefined) savepoints?.note(text.kind, issued.sql);
 		if (tag === undefined || !(issued.writes || text.mayWrite)) return;
 		try {
 			await this.#noteWrite(local, issued, issued.writes && !/^(?:INSERT|UPDATE|DELETE|MERGE).* 0$/.test(tag));
@@ -398,14 +404,19 @@ export class DirectSession {
 
 	/** Probes and sends a statement. `wait` must then succeed before the application gets any row. */
 	async #send(
-		{ sql = '', text }: Issued,
+		{ xid, scope, sql = '', text }: Issued,
 		call: Call,
 		lock: number,
 		isExplicit = false,
 	): Promise<{ tag: string | undefined; wait?: Wait | undefined }> {
+		const probeAgain = async () => {
+			const scans = scansOf(sql);
+			if (scans === 'plan' || scans === 'code') await this.#probe(sql, scans, call);
+		};
+		const send = (wait?: Wait) => this.#awaitingCauses(xid!, scope, () => call.send(wait), probeAgain);
 		if (this.#hooked) {
 			const holds = lock !== Lock.NONE || undefined; // the server may wait for a locked row after it has sent it
-			return { tag: await call.send(holds), wait: holds };
+			return { tag: await send(holds), wait: holds };
 		}
 		const lockWait = lock === Lock.NONE ? undefined : `treaty_at.wait_for_locked_rows(${lock === Lock.KEY_SHARE})`;
 		// Capture finds the rows to keep locked by the plan, so a locking statement probes even if reads do not wait.
@@ -413,7 +424,7 @@ export class DirectSession {
 		const compiled = scans === 'plan' && !call.leaksRows ? await this.#compiledProbe(sql, call) : undefined;
 		let readWait: string | undefined;
 		if (compiled?.canFollow && !lockWait) {
-			const tag = await call.send(`SELECT ${AFTER_READ}`); // holds the rows back
+			const tag = await send(`SELECT ${AFTER_READ}`); // holds the rows back
 			if (tag === undefined) return { tag };
 			if (await compiled.isClear('after_text')) {
 				await call.releaseRows?.();
@@ -426,7 +437,7 @@ export class DirectSession {
 		const isPlain = isExplicit && readWait && scans === 'plan' && !lockWait && !text.writes && !CREATES.test(sql);
 		const rereads = isPlain && (this.target.captureVersion ?? 0) >= REREAD_VERSION && call.bound(sql)?.canDropRows;
 		for (let left = rereads ? REREADS_MAX : 0; left > 0 && readWait; left--) {
-			const tag = await call.send(`SELECT ${AFTER_READ}`); // holds the rows back
+			const tag = await send(`SELECT ${AFTER_READ}`); // holds the rows back
 			if (tag === undefined) return { tag };
 			if ((await this.wire.query('SELECT treaty_at.after_read_or_repeat()::text')) === 'false') {
 				await call.releaseRows?.();
@@ -436,7 +447,40 @@ export class DirectSession {
 		}
 		const waits = [lockWait, readWait].filter(Boolean);
 		const wait = waits.length > 0 ? `SELECT ${waits.join(', ')}` : undefined;
-		return { tag: await call.send(wait), wait };
+		return { tag: await send(wait), wait };
+	}
+
+	/** Sends a statement. Its error waits for the undecided changes that may have caused it. */
+	async #awaitingCauses<T>(
+		xid: string,
+		scope: Scope | undefined,
+		send: () => Promise<T>,
+		probe?: () => Promise<void>,
+	): Promise<T> {
+		const sent = performance.now();
+		try {
+			return await send();
+		} catch (error) {
+			const local: Partial<Local> = this.#local ?? {};
+			// An error of the seal ends all savepoints.
+			const { rewind } = (!local.ending && local.savepoints) || new Savepoints();
+			const fields = this.#probes && (this.target.captureVersion ?? 0) >= REREAD_VERSION && fieldsOf(error);
+			if (!fields || !rewind || this.wire.status !== 'failed') throw error;
+			const { doomed } = local;
+			local.doomed = new Error('the wait after an SQL error was interrupted, so the local transaction is rolled back');
+			try {
+				await this.wire.query(rewind);
+				await this.#join(xid, scope);
+				const report = JSON.stringify({ ...fields, age_ms: performance.now() - sent });
+				await this.wire.query('SELECT treaty_at.after_error($1)', [report]);
+				await probe?.();
+				await this.wire.query('SELECT treaty_at.fail_again()');
+			} catch (failure) {
+				if (this.wire.status === 'failed') local.doomed = doomed;
+				if (replaces(failure)) throw failure;
+			}
+			throw error;
+		}
 	}
 
 	/** Returns the statement's compiled probe with its values, or undefined on any doubt. */
@@ -516,7 +560,7 @@ export class DirectSession {
 		await this.#endLocal(stores ? 'committed' : 'failed');
 	}
 
-	async #join(xid: string, { scope }: Issued, before = ''): Promise<void> {
+	async #join(xid: string, scope: Scope | undefined, before = ''): Promise<void> {
 		const queue = scope?.queues ? ", pg_catalog.set_config('treaty.queue', 'on', true)" : '';
 		const join =
 			"SELECT pg_catalog.set_config('treaty.probes', 'on', true), pg_catalog.set_config('treaty.inherits', 'on', true)," +
@@ -544,7 +588,8 @@ export class DirectSession {
 		{ scope, coordinator }: Pick<Local, 'scope' | 'coordinator'>,
 		issued: Issued,
 	): Promise<boolean> {
-		const body = await this.wire.query(`SELECT coalesce(treaty_at.seal('${xid}'), '${UNWRITTEN}')`);
+		const seal = `SELECT coalesce(treaty_at.seal('${xid}'), '${UNWRITTEN}')`;
+		const body = await this.#awaitingCauses(xid, scope, () => this.wire.query(seal));
 		if (body === UNWRITTEN) return false;
 		// The response to a stray Sync of a cursor must not pass for "nothing to register".
 		if (body === null) {

@@ -10,7 +10,7 @@ import Cursor from 'pg-cursor';
 import QueryStream from 'pg-query-stream';
 import postgres from 'postgres';
 import postgres3 from 'postgres3';
-import { hookPg, hookPostgres, outside, Treaty, withXid } from 'treaty';
+import { hookPg, hookPostgres, isConflict, outside, Treaty, withXid } from 'treaty';
 
 const url = process.env.POSTGRESQL_DIRECT_URL!;
 const treaty = new Treaty();
@@ -110,6 +110,45 @@ await test('a probe runs nothing twice, keeps the position of an error, and refu
 		);
 		await assert.rejects(custom, { code: '0A000' });
 	}));
+
+for (const [version, sql] of Object.entries(drivers)) {
+	await test(`an error waits inside savepoint() of postgres.js ${version}`, async () => {
+		const [id, holder] = [randomUUID(), await treaty.begin('holder')];
+		await withXid(holder, () => pool.query('INSERT INTO items VALUES ($1)', [`${id}-held`]));
+		const codes: unknown[] = [];
+		const rename = (tx: postgres.TransactionSql, to: string) =>
+			tx
+				.savepoint((inner) => inner`UPDATE items SET id = ${id + to} WHERE id = ${id}`)
+				.catch((error: { code: string }) => codes.push(error.code));
+		const work = async (tx: postgres.TransactionSql) => {
+			await tx`SET LOCAL treaty.lock_wait = 0`;
+			await tx`INSERT INTO items (id) VALUES (${id}), (${`${id}-own`})`;
+			for (const to of ['-own', '-held']) await rename(tx, to);
+			codes.push((await tx`SELECT FROM items WHERE id = ${id}`).count);
+		};
+		await assert.rejects(
+			treaty.transaction('rival', () => sql.begin(work)),
+			isConflict,
+		);
+		assert.deepEqual(codes, ['23505', '40001', 1]);
+		await treaty.rollback(holder, { waitMs: 60_000 });
+	});
+}
+
+await test('after a timeout in the wait of an error, the local transaction cannot commit', async () => {
+	const [id, holder] = [randomUUID(), await treaty.begin('holder')];
+	await withXid(holder, () => pool.query('INSERT INTO items VALUES ($1)', [`${id}-held`]));
+	await treaty.transaction('rival', async () => {
+		await client.query('BEGIN');
+		await client.query('INSERT INTO items VALUES ($1)', [id]);
+		await client.query('SAVEPOINT one');
+		const rename = { text: "UPDATE items SET id = id || '-held' WHERE id = $1", values: [id], query_timeout: 1000 };
+		await assert.rejects(client.query(rename), /timeout/);
+		await outside(() => treaty.commit(holder));
+		await assert.rejects(client.query('COMMIT'), /was interrupted/);
+	});
+	assert.equal((await outside(() => pool.query(READ, [id]))).rowCount, 0);
+});
 
 client.release();
 await Promise.all([pool.end(), drivers[3].end(), drivers[4].end()]);

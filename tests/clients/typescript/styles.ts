@@ -26,6 +26,9 @@ const sendPg = async (target: pg.Pool | pg.ClientBase, sql: Statement) =>
 const sendPostgres = async (target: Pick<postgres.Sql, 'unsafe'>, sql: Statement) =>
 	report(sql, await target.unsafe(textOf(sql), valuesOf(sql)));
 
+const mayFail = (sql: Statement | undefined) => typeof sql === 'string' && sql.startsWith('/* may fail */');
+const allowing = (sql: Statement, sent: Promise<unknown>) => (mayFail(sql) ? sent.catch(() => undefined) : sent);
+
 function wrap(statements: Statement[], local: Local): Statement[] {
 	return local === 'auto' ? statements : ['BEGIN', ...statements, local.toUpperCase()];
 }
@@ -36,7 +39,7 @@ async function awaitEach(
 	local: Local,
 ): Promise<void> {
 	try {
-		for (const sql of wrap(statements, local)) await send(sql);
+		for (const sql of wrap(statements, local)) await allowing(sql, send(sql));
 	} catch (error) {
 		if (local !== 'auto') await send('ROLLBACK');
 		throw error;
@@ -49,7 +52,7 @@ function chain(send: Send, statements: Statement[], local: Local, done: Done): v
 		const sql = queue.shift();
 		if (error && local !== 'auto') send('ROLLBACK', () => done(error));
 		else if (error || sql === undefined) done(error);
-		else send(sql, next);
+		else send(sql, mayFail(sql) ? () => next() : next);
 	};
 	next();
 }
@@ -200,8 +203,13 @@ function postgresStyles(name: string, connect: typeof postgres, url: string): Re
 				: inLocal(sql, statements, local);
 		return { db: 'postgresql', run, end: () => sql.end() };
 	};
+	const inReserved = async (sql: postgres.Sql, statements: Statement[], local: Local) => {
+		const reserved = await sql.reserve();
+		await awaitEach((text) => sendPostgres(reserved, text), statements, local).finally(() => reserved.release());
+	};
 	return {
 		[name]: style(async (sql, statements, local) => {
+			if (statements.some(mayFail)) return inReserved(sql, statements, local); // begin() fails after a caught error too
 			const wanted = new Error('roll back');
 			const work = async (tx: postgres.TransactionSql) => {
 				for (const text of statements) await sendPostgres(tx, text);
@@ -209,10 +217,7 @@ function postgresStyles(name: string, connect: typeof postgres, url: string): Re
 			};
 			await sql.begin(work).catch((error: Error) => (error === wanted ? undefined : Promise.reject(error)));
 		}),
-		[`${name}-reserved`]: style(async (sql, statements, local) => {
-			const reserved = await sql.reserve();
-			await awaitEach((text) => sendPostgres(reserved, text), statements, local).finally(() => reserved.release());
-		}),
+		[`${name}-reserved`]: style(inReserved),
 	};
 }
 

@@ -1,0 +1,26 @@
+// Runs clients/savepoint_cases.txt against a direct session's list of savepoints.
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { test } from 'node:test';
+import { classify } from '../src/pg-text.js';
+import { Savepoints } from '../src/probes/failures.js';
+
+const cases = readFileSync('../savepoint_cases.txt', 'utf8').match(/^\w.*/gm) ?? [];
+assert.ok(cases.length > 0);
+
+for (const line of cases) {
+	void test(line, () => {
+		const [expected, ...statements] = line.split(' | ');
+		const savepoints = new Savepoints();
+		for (const sql of statements) savepoints.note(classify(sql).kind, sql);
+		assert.equal(savepoints.rewind ?? 'nothing', expected);
+	});
+}
+
+void test("only the server's error proves that no savepoint was set", () => {
+	const savepoints = new Savepoints();
+	savepoints.note('savepoint', 'SAVEPOINT a', { severity: 'ERROR', code: '25P02' });
+	assert.equal(savepoints.rewind, 'ROLLBACK AND CHAIN');
+	savepoints.note('savepoint', 'SAVEPOINT a', new Error('Query read timeout'));
+	assert.equal(savepoints.rewind, undefined);
+});

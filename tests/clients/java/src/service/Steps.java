@@ -22,6 +22,7 @@ import java.util.concurrent.FutureTask;
 import java.util.function.Supplier;
 import javax.sql.DataSource;
 import org.springframework.beans.factory.BeanFactory;
+import org.springframework.dao.DataAccessException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.transaction.support.TransactionTemplate;
@@ -321,7 +322,15 @@ class Steps {
 
         private void sql(Step step) {
             DataSource pool = beans.getBean(step.text("hook"), DataSource.class);
-            Runnable statements = () -> step.texts("statements").forEach(new JdbcTemplate(pool)::execute);
+            Runnable statements = () -> step.texts("statements").forEach(statement -> {
+                try {
+                    new JdbcTemplate(pool).execute(statement);
+                } catch (DataAccessException e) {
+                    if (!statement.startsWith("/* may fail */")) {
+                        throw e;
+                    }
+                }
+            });
             if (step.text("local").equals("auto")) {
                 statements.run();
                 return;

@@ -100,6 +100,7 @@ public final class WaitingReads {
                 aCallWidensItsBatch(db);
             });
         }
+        WaitingErrors.run();
         if (!NATIVE) {
             CompiledProbes.run();
         }

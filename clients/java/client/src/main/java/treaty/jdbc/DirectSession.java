@@ -2,6 +2,7 @@ package treaty.jdbc;
 
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.sql.Savepoint;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
@@ -12,6 +13,7 @@ import treaty.ConflictException;
 import treaty.TreatyException;
 import treaty.internal.Backoff;
 import treaty.internal.Context;
+import treaty.internal.Json;
 import treaty.internal.Scope;
 import treaty.jdbc.SqlText.Kind;
 import treaty.jdbc.SqlText.Lock;
@@ -25,14 +27,19 @@ import treaty.jdbc.SqlText.Lock;
  */
 final class DirectSession extends Session {
     private static final int CAPTURE_VERSION_MIN = 5;
-    /** The first version with after_read_or_repeat(). */
+    /** The first version with after_read_or_repeat() and after_error(). */
     private static final int REREAD_VERSION = 6;
     private static final int REREADS_MAX = 10;
     private static final Duration REPEAT_TIME = Duration.ofSeconds(10);
     /** In the seal's result for a branch that has changed nothing. */
     private static final Pattern ONLY_LOCKS = Pattern.compile("\"verb\" *: *\"LOCK\"");
+    /** These classes of SQLSTATE do not depend on a row's values. */
+    private static final Pattern OTHER_CAUSE = Pattern.compile("0[8A]|2[5-8]|3[4BDF]|4[02]|5|XX");
+    /** Of a wait that has not shown an error to stand. */
+    private static final Pattern FAILED_WAIT = Pattern.compile("08|25|40|55|57");
 
     private final String url;
+    private final Savepoints savepoints = new Savepoints();
     private Membership membership = Membership.NONE;
     /** Whether the last join has found treaty.reads. */
     private boolean probes;
@@ -105,8 +112,13 @@ final class DirectSession extends Session {
         if (autocommit && text.kind() == Kind.QUERY && (xid != null || text.changesRows())) {
             return runWrapped(context, repeatable, () -> callAndWait(context, text, repeatable, false, call));
         }
+        if (text.kind() == Kind.ESCAPE) {
+            savepoints.loseTrack(); // also if it fails halfway
+        }
         try {
-            return autocommit ? call.call() : runInTransaction(context, text, repeatable, call);
+            Object result = autocommit ? call.call() : runInTransaction(context, text, repeatable, call);
+            savepoints.note(text.kind(), result instanceof Savepoint set ? Savepoints.nameOf(set) : text.savepoint());
+            return result;
         } finally {
             if (postgres.isIdle() || connection.isClosed()) {
                 abandon(new SQLException("a local transaction has ended in the middle of a statement"));
@@ -114,6 +126,13 @@ final class DirectSession extends Session {
                 local = context;
             }
         }
+    }
+
+    /** Runs Connection.releaseSavepoint(). */
+    Object release(String name, Computation<Object, SQLException> call) throws SQLException {
+        call.call();
+        savepoints.note(Kind.RELEASE, name);
+        return null;
     }
 
     /** If the deadlock detector has caused a cancel, the error says why. */
@@ -178,7 +197,7 @@ final class DirectSession extends Session {
             if (probes || lock != Lock.NONE) {
                 lockWait = () -> null; // a further fetch needs no wait, but its conflict must be noted
             }
-            return call.call();
+            return awaitingCauses(call);
         }
         boolean waits = lock != Lock.NONE && context.scope().xid() != null;
         // Capture finds the locked rows, which it keeps locked, by the plan.
@@ -197,9 +216,51 @@ final class DirectSession extends Session {
                     && hook.direct().getOrDefault(url, 0) >= REREAD_VERSION;
             return callWithProbe(repeatable, rereads, call, wait);
         }
-        Object result = call.call();
+        Object result = awaitingCauses(call);
         wait.call();
         return result;
+    }
+
+    /** Runs a statement. Its error waits for the undecided changes that may have caused it. */
+    private Object awaitingCauses(Computation<Object, SQLException> call) throws SQLException {
+        long sent = System.nanoTime();
+        try {
+            return call.call();
+        } catch (SQLException e) {
+            Map<String, Object> fields = Postgres.fieldsOf(e);
+            if (fields != null && !OTHER_CAUSE.matcher((String) fields.get("state")).lookingAt() && probes
+                    && membership == Membership.JOINED && !postgres.isIdle()
+                    && hook.direct().getOrDefault(url, 0) >= REREAD_VERSION) {
+                awaitCauses(fields, sent, call);
+            }
+            throw e;
+        }
+    }
+
+    /** Throws unless the error stands. The local transaction is then as the error has left it. */
+    private void awaitCauses(Map<String, Object> fields, long sent, Computation<Object, SQLException> call)
+            throws SQLException {
+        boolean autosave = !postgres.isAborted(); // the driver has undone the statement
+        if (!autosave && savepoints.rewind() == null) {
+            return;
+        }
+        SQLException earlier = refusal;
+        refusal = new SQLException("the wait after an SQL error was interrupted", "25000");
+        try {
+            if (!autosave) {
+                send(savepoints.rewind());
+                join("", local.scope());
+            }
+            new ReadProbe(connection, postgres, url, null, call).failAgain(() -> {
+                fields.put("age_ms", (System.nanoTime() - sent) / 1e6);
+                return Json.write(fields);
+            }, autosave);
+        } catch (SQLException failure) {
+            refusal = autosave || postgres.isAborted() ? earlier : refusal;
+            if (Postgres.fieldsOf(failure) == null || FAILED_WAIT.matcher(failure.getSQLState()).lookingAt()) {
+                throw failure;
+            }
+        }
     }
 
     /** Tells capture of a NOWAIT, which no plan shows. A failed transaction loses the setting by its rollback. */
@@ -219,7 +280,7 @@ final class DirectSession extends Session {
             Computation<Object, SQLException> waitForLockedRows) throws SQLException {
         var probe = new ReadProbe(connection, postgres, url, probes ? hook.compiledProbes() : null, call);
         ReadProbe.Next next = probe.before(repeatable);
-        Object result = call.call();
+        Object result = awaitingCauses(call);
         if (next == ReadProbe.Next.AFTER_TEXT) {
             try {
                 if (probe.afterText()) {
@@ -231,7 +292,7 @@ final class DirectSession extends Session {
                 waitFailed = true;
                 throw e;
             }
-            result = call.call(); // it closes the earlier rows
+            result = awaitingCauses(call); // it closes the earlier rows
         }
         waitForLockedRows.call();
         int left = rereads && probe.canReread() ? REREADS_MAX : 0;
@@ -240,7 +301,7 @@ final class DirectSession extends Session {
             if (next == null) {
                 return result;
             }
-            result = call.call();
+            result = awaitingCauses(call);
         }
         if (next == ReadProbe.Next.AFTER_READ) {
             waitAfter("after_read()");
@@ -370,7 +431,8 @@ final class DirectSession extends Session {
         if (membership == Membership.MUST_REJOIN) {
             join("", local.scope());
         }
-        String branch = query("SELECT treaty_at.seal('" + xid + "')");
+        savepoints.clear(); // a deferred constraint's error ends them all
+        String branch = (String) awaitingCauses(() -> query("SELECT treaty_at.seal('" + xid + "')"));
         if (branch != null && ONLY_LOCKS.matcher(branch).find()) {
             registerLocks(xid, branch);
         } else if (branch != null) {
@@ -466,6 +528,7 @@ final class DirectSession extends Session {
         membership = Membership.NONE;
         hooked = false;
         cursorLock = Lock.NONE;
+        savepoints.clear();
         strictMark = null;
         workKey = null;
         registered = false;
@@ -480,6 +543,7 @@ final class DirectSession extends Session {
     @Override
     void expose() throws SQLException {
         Context context = contextOf(new SqlText(List.of(), true, false));
+        savepoints.loseTrack();
         boolean autocommit = postgres.isIdle() && connection.getAutoCommit();
         if (autocommit && context.scope().xid() != null) {
             throw new SQLException("refused: in the global transaction " + context.scope().xid() + ", writes through"

@@ -5,6 +5,7 @@ import java.sql.Connection;
 import java.sql.DatabaseMetaData;
 import java.sql.ResultSet;
 import java.sql.SQLException;
+import java.sql.Savepoint;
 import java.sql.Statement;
 import java.util.ArrayList;
 import java.util.IdentityHashMap;
@@ -82,7 +83,10 @@ final class HookedConnection extends Forwarder {
             case "commit":
                 return end("COMMIT", original);
             case "rollback":
-                return end(arguments == null ? "ROLLBACK" : "ROLLBACK TO savepoint", original);
+                return end(arguments == null ? "ROLLBACK" : "ROLLBACK TO " + nameOf(arguments[0]), original);
+            case "releaseSavepoint":
+                return session instanceof DirectSession direct
+                        ? direct.release(Savepoints.nameOf((Savepoint) arguments[0]), original) : original.call();
             case "setSavepoint":
                 return inner.getAutoCommit() ? original.call() : run(List.of("SAVEPOINT savepoint"), false, original);
             case "setAutoCommit":
@@ -114,6 +118,11 @@ final class HookedConnection extends Forwarder {
             default:
                 return original.call();
         }
+    }
+
+    private String nameOf(Object savepoint) {
+        String name = session instanceof DirectSession ? Savepoints.nameOf((Savepoint) savepoint) : null;
+        return name == null ? "?" : name;
     }
 
     private Object end(String sql, Computation<Object, SQLException> call) throws SQLException {

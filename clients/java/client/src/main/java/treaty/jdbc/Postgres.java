@@ -2,9 +2,12 @@ package treaty.jdbc;
 
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.util.Map;
 import org.postgresql.core.BaseConnection;
 import org.postgresql.core.TransactionState;
 import org.postgresql.util.PSQLException;
+import org.postgresql.util.ServerErrorMessage;
+import treaty.internal.Json;
 
 /** What pgJDBC knows about a connection. Only this class needs that driver. */
 final class Postgres {
@@ -34,6 +37,20 @@ final class Postgres {
     /** The driver chooses the size of each fetch itself. */
     boolean adaptsFetchSize() {
         return driver.getAdaptiveFetch();
+    }
+
+    /** Returns the server's error for after_error(), or null if it is the driver's own. A batch has it in its chain. */
+    static Map<String, Object> fieldsOf(SQLException error) {
+        for (Throwable link : error) {
+            if (link instanceof PSQLException e && e.getServerErrorMessage() != null) {
+                ServerErrorMessage message = e.getServerErrorMessage();
+                return Json.object("state", message.getSQLState(), "schema", message.getSchema(),
+                        "table", message.getTable(), "constraint", message.getConstraint(),
+                        "detail", message.getDetail(), "context", message.getWhere(),
+                        "message", message.getMessage()); // the driver names the last error as the cause of a 25P02
+            }
+        }
+        return null;
     }
 
     /** Capture says so after a conflict with a transaction that has rolled back, or after a short wait. */

@@ -4,10 +4,12 @@ import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.function.Supplier;
 import java.util.regex.Pattern;
 import treaty.Computation;
 import treaty.internal.Json;
@@ -103,12 +105,45 @@ final class ReadProbe {
                     && entry.note(select(probe.before(), query.parameters(), probe.json()), System.nanoTime())) {
                 again = true;
             } else if (scans == Scans.CODE) {
-                again |= await(Json.write(List.of(Map.of("Call", query.sql()))));
+                again |= await(codeOf(query));
             } else if (scans != Scans.NONE) {
                 again |= await(scans == Scans.PLAN ? planOf(query) : null);
             }
         }
         return again ? Next.AFTER_READ : Next.NOTHING;
+    }
+
+    private static String codeOf(Query query) {
+        return Json.write(List.of(Map.of("Call", query.sql())));
+    }
+
+    /**
+     * Takes the steps from after_error() to fail_again(), so it always throws. With autosave, the driver undoes only the
+     * call that fails, so they are a single call. Otherwise the first one must not depend on the success of an EXPLAIN.
+     */
+    void failAgain(Supplier<String> error, boolean autosave) throws SQLException {
+        String afterError = "SELECT treaty_at.after_error(?)";
+        if (!autosave) {
+            select(afterError, null, error.get());
+        }
+        var values = new ArrayList<String>();
+        for (Query query : call == null ? List.<Query>of() : call.queries()) {
+            Scans scans = classify(query.sql()).scans();
+            if (scans == Scans.PLAN || scans == Scans.CODE) {
+                values.add(scans == Scans.PLAN ? planOf(query) : codeOf(query));
+            }
+        }
+        String steps = "SELECT treaty_at.before_read(?); ".repeat(values.size()) + "SELECT treaty_at.fail_again()";
+        if (autosave) {
+            values.add(0, error.get());
+        }
+        try (PreparedStatement select = connection.prepareStatement(autosave ? afterError + "; " + steps : steps)) {
+            for (int i = 0; i < values.size(); i++) {
+                select.setString(i + 1, values.get(i));
+            }
+            select.setQueryTimeout(timeout);
+            select.execute();
+        }
     }
 
     /** Returns whether the call is one statement that can run again, and has no effect that its plan would hide. */

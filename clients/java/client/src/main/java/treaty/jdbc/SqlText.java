@@ -23,6 +23,7 @@ final class SqlText {
     private static final Pattern LOCKING_CLAUSE = Pattern.compile(
             "(?i)\\bFOR_(?:(KEY_)?SHARE|(?:NO_KEY_)?UPDATE)\\b".replace("_", "(?:\\s|--.*+|/\\*(?s:.*?)\\*/)++"));
 
+    private final String savepoint;
     private Kind kind = Kind.PASSIVE;
     private boolean writes;
     private boolean plainWrite;
@@ -55,6 +56,10 @@ final class SqlText {
 
         boolean controls() {
             return this != PASSIVE && this != QUERY;
+        }
+
+        boolean namesSavepoint() {
+            return this == SAVEPOINT || this == RELEASE || this == ROLLBACK_TO;
         }
     }
 
@@ -94,6 +99,12 @@ final class SqlText {
         if (statements > 1 && kind.controls()) {
             kind = Kind.ESCAPE;
         }
+        savepoint = postgres && kind.namesSavepoint() ? Savepoints.nameIn(String.join("\n;", texts)) : null;
+    }
+
+    /** The name that it sets, releases or rolls back to, as {@link Savepoints} has it. */
+    String savepoint() {
+        return savepoint;
     }
 
     Kind kind() {

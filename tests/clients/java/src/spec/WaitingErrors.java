@@ -1,0 +1,137 @@
+package spec;
+
+import static spec.WaitingReads.same;
+
+import com.zaxxer.hikari.HikariDataSource;
+import java.sql.BatchUpdateException;
+import java.sql.Connection;
+import java.sql.PreparedStatement;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.sql.Savepoint;
+import java.sql.Statement;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.UUID;
+import javax.sql.DataSource;
+import org.postgresql.util.PSQLException;
+import service.Pools;
+import treaty.ConflictException;
+import treaty.Treaty;
+
+/** Errors that wait, with JDBC's savepoints and batches, and each of pgJDBC's ways to set savepoints itself. */
+final class WaitingErrors {
+    private static final Treaty CLIENT = Treaty.builder().build();
+
+    private final DataSource db;
+    private final String mode;
+    private final String prefix = UUID.randomUUID().toString();
+    private int renames;
+
+    private WaitingErrors(DataSource db, String mode) {
+        this.db = db;
+        this.mode = mode;
+    }
+
+    static void run() throws SQLException {
+        for (String mode : List.of("never", "conservative", "always", "always, with cleanup")) {
+            try (HikariDataSource pool = Pools.of("POSTGRESQL_DIRECT_URL", 2)) {
+                pool.addDataSourceProperty("autosave", mode.split(",")[0]);
+                pool.addDataSourceProperty("cleanupSavepoints", String.valueOf(mode.contains("cleanup")));
+                pool.addDataSourceProperty("options", "-c treaty.lock_wait=1ms");
+                var test = new WaitingErrors(CLIENT.hook(pool), mode);
+                test.anErrorStands();
+                test.anUndecidedDuplicateIsAConflict();
+            }
+        }
+    }
+
+    private void anErrorStands() throws SQLException {
+        CLIENT.transaction("stands").run(() -> {
+            try (Connection connection = db.getConnection()) {
+                connection.setAutoCommit(false);
+                insert(connection, "a");
+                if (mode.startsWith("always")) {
+                    same(mode, failure(connection, "a"), "23505");
+                } else {
+                    Savepoint outer = connection.setSavepoint();
+                    insert(connection, "b");
+                    Savepoint inner = connection.setSavepoint("Inner");
+                    insert(connection, "lost");
+                    connection.releaseSavepoint(connection.setSavepoint());
+                    same(mode, List.of(failure(connection, "a"), failure(connection, "new")), List.of("23505", "25P02"));
+                    connection.rollback(inner);
+                    same(mode, failure(connection, "b"), "23505");
+                    connection.rollback(outer);
+                }
+                insert(connection, "c");
+                connection.commit();
+            }
+        });
+        var rows = new ArrayList<String>();
+        Treaty.outside(() -> {
+            try (Connection connection = db.getConnection(); Statement read = connection.createStatement()) {
+                ResultSet ids = read.executeQuery("SELECT id FROM items WHERE id LIKE '" + prefix + "%' ORDER BY id");
+                while (ids.next()) {
+                    rows.add(ids.getString(1).substring(prefix.length()));
+                }
+            }
+        });
+        same(mode, rows, List.of("a", "c"));
+    }
+
+    private void anUndecidedDuplicateIsAConflict() throws SQLException {
+        CLIENT.transaction("holder").run(() -> {
+            try (Connection connection = db.getConnection()) {
+                insert(connection, "held");
+            }
+            for (String local : List.of("auto", "explicit", "savepoint")) {
+                same(mode + ", " + local, List.of(rename(local, "held"), rename(local, "c")), List.of("40001", "23505"));
+            }
+        });
+    }
+
+    private String rename(String local, String to) throws SQLException {
+        String from = "-" + ++renames;
+        try {
+            return CLIENT.transaction("rival").requiresNew(true).call(() -> {
+                try (Connection connection = db.getConnection()) {
+                    insert(connection, from);
+                    connection.setAutoCommit(local.equals("auto"));
+                    if (local.equals("savepoint") && !mode.contains("cleanup")) { // which releases the application's too
+                        connection.setSavepoint();
+                        connection.releaseSavepoint(connection.setSavepoint());
+                    }
+                    PreparedStatement batch = connection.prepareStatement("UPDATE items SET id = ? WHERE id = ?");
+                    for (String id : List.of("none", from)) {
+                        batch.setString(1, prefix + to);
+                        batch.setString(2, prefix + id);
+                        batch.addBatch();
+                    }
+                    batch.executeBatch();
+                    return "no error";
+                }
+            });
+        } catch (BatchUpdateException e) {
+            same(mode, ((PSQLException) e.getNextException()).getServerErrorMessage().getTable(), "items");
+            return e.getSQLState();
+        } catch (ConflictException e) {
+            return ((SQLException) e.getCause()).getSQLState();
+        }
+    }
+
+    private String failure(Connection connection, String id) {
+        try {
+            insert(connection, id);
+            return "no error";
+        } catch (SQLException e) {
+            return e.getSQLState();
+        }
+    }
+
+    private void insert(Connection connection, String id) throws SQLException {
+        try (Statement write = connection.createStatement()) {
+            write.execute("INSERT INTO items (id) VALUES ('" + prefix + id + "')");
+        }
+    }
+}

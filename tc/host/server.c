@@ -330,6 +330,7 @@ static int open_http(struct server *s)
 	s->config->http.version = TREATY_VERSION;
 	s->config->http.rate.seed = draw();
 	s->config->http.agents_must_sign = s->config->agents.auth_required;
+	s->config->http.seata_databases = s->config->seata_databases;
 	rc = http_open(&door, s->mem, &s->config->http, loop_port(s->loop),
 		       &s->error);
 	if (rc != OK)

@@ -31,6 +31,7 @@ static const char *const code_names[DOCTOR_CODES] = {
 	[DOCTOR_VACUUM_BLOCKED] = "vacuum_blocked",
 	[DOCTOR_PURGE] = "purge",
 	[DOCTOR_NO_AGENT] = "no_agent",
+	[DOCTOR_SEATA_DATABASES] = "seata_databases",
 	[DOCTOR_AGENTS] = "agents",
 };
 

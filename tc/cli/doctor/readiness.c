@@ -236,23 +236,67 @@ static struct bytes find_resource_id(struct exam *e)
 	return BYTES("");
 }
 
-/* False after a finding that says why the number is unknown. */
-static bool ask_for_agents(struct doctor *d, struct bytes id, size_t *n)
+/* Asks for the number of agents, or with `database` for that of Seata's clients that share no locks
+ * with them. False after a finding that says why it is unknown. */
+static bool ask_for_agents(struct doctor *d, struct bytes id,
+			   const char *database, size_t *n)
 {
+	const char *member = database ? "unshared_seata_clients" : "count";
 	struct answer a;
 	struct url u;
 	bool is_known;
 
 	url_init(&u, d->cli, "/api/v1/agents/count");
 	url_param(&u, "resource", doctor_format(d, "%.*s", SPAN(id)));
+	if (database)
+		url_param(&u, "database", database);
 	is_known = ask(d->cli, &u, NULL, &a) == EXIT_OK &&
-		   cJSON_IsNumber(json_member(a.json, "count"));
+		   cJSON_IsNumber(json_member(a.json, member));
 	if (is_known)
-		*n = (size_t)cJSON_GetNumberValue(json_member(a.json, "count"));
+		*n = (size_t)cJSON_GetNumberValue(json_member(a.json, member));
 	else
-		doctor_add_unanswered(d, DOCTOR_AGENTS, "service", &a);
+		doctor_add_unanswered(
+			d, database ? DOCTOR_SEATA_DATABASES : DOCTOR_AGENTS,
+			"service", &a);
 	answer_free(&a);
 	return is_known;
+}
+
+/* Seata's undo table may be left over, and a URL alone may mean another server. So both must be there. */
+static void check_seata_clients(struct exam *e, struct bytes id)
+{
+	/* Treaty's undo table also has the column "part". */
+	const char *sql =
+		db_pg(e->db)
+			? "SELECT pg_catalog.current_database() FROM pg_catalog.pg_attribute"
+			  " WHERE attname IN ('rollback_info', 'part') GROUP BY attrelid"
+			  " HAVING pg_catalog.bool_and(attname = 'rollback_info') LIMIT 1"
+			: "SELECT DATABASE() FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = DATABASE()"
+			  " AND COLUMN_NAME IN ('rollback_info', 'part') GROUP BY TABLE_NAME"
+			  " HAVING MIN(COLUMN_NAME = 'rollback_info') = 1 LIMIT 1";
+	struct doctor *d = e->doctor;
+	struct db_result r;
+	size_t n = 0;
+
+	if (!exam_query(e, DOCTOR_SEATA_DATABASES, sql, &r) || r.n_rows == 0 ||
+	    !ask_for_agents(
+		    d, id,
+		    doctor_format(d, "%.*s", SPAN(db_value(&r, 0, 0).data)),
+		    &n))
+		return;
+	if (n == 0) {
+		doctor_add(
+			d, DOCTOR_SEATA_DATABASES, FOUND_OK,
+			"seata_databases lacks no connected Seata client of this database");
+		return;
+	}
+	doctor_add(
+		d, DOCTOR_SEATA_DATABASES, FOUND_PROBLEM,
+		"Seata's clients also use a database of this name, and seata_databases does not give their URL to it, so neither kind of service waits for the other's rows");
+	doctor_fix(
+		d,
+		"add this to treaty.conf with the JDBC URL that \"treaty agent show\" prints for them, and restart treatyd while no transaction is active there",
+		doctor_format(d, "seata_databases = URL=%.*s", SPAN(id)));
 }
 
 void exam_agents(struct exam *e)
@@ -271,8 +315,10 @@ void exam_agents(struct exam *e)
 			NULL);
 		return;
 	}
-	if (id.len == 0 || !ask_for_agents(d, id, &n))
+	if (id.len == 0 || !ask_for_agents(d, id, NULL, &n))
 		return;
+	if (!e->capture->in_use)
+		check_seata_clients(e, id);
 	if (n > 1) {
 		doctor_add(d, DOCTOR_AGENTS, FOUND_OK,
 			   "%zu agents serve this database", n);

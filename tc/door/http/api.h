@@ -31,7 +31,8 @@ struct http_api {
 	struct bytes base_path;     /* see base_path.h */
 	struct oidc_provider *oidc; /* NULL: it is not configured */
 	bool agents_must_sign;
-	uint64_t began_ms; /* for the uptime */
+	const char *seata_databases; /* may be NULL */
+	uint64_t began_ms;           /* for the uptime */
 	size_t streams_max;
 	size_t streams_now;
 	uint32_t queued_max; /* requests that wait in the queue for hot rows */

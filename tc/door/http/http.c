@@ -466,6 +466,7 @@ static struct http_door *door_new(const struct mem *mem,
 				    .streams_max = streams_max(d, config) };
 	d->api.queued_max = queued_max(d, config);
 	d->api.agents_must_sign = config->agents_must_sign;
+	d->api.seata_databases = config->seata_databases;
 	d->api.base_path = bytes_of(config->base_path);
 	d->api.oidc = config->oidc;
 	http_news_init(&d->news, mem);

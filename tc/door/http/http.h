@@ -43,7 +43,8 @@ struct http_config {
 	const char *base_path; /* see base_path.h; NULL: none. Borrowed */
 	struct oidc_provider *oidc; /* NULL: none. It must outlive the door */
 	bool behind_proxy;
-	bool agents_must_sign; /* agents_auth is required */
+	bool agents_must_sign;       /* agents_auth is required */
+	const char *seata_databases; /* may be NULL. Borrowed */
 	struct server_tls_config tls;
 	struct http_rate_config rate; /* of one address */
 	const char *version;          /* of the program; in /api/v1/stats */

@@ -7,8 +7,10 @@ The oracle is a twin database without Treaty, which gets only the changes that c
 the option.
 """
 
+import json
 import os
 import random
+import subprocess
 import sys
 import time
 from collections import Counter
@@ -18,10 +20,12 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-from fixture import Treatyd, check, check_equal, select_cases, until
+from fixture import Treatyd, check, check_equal, free_port, select_cases, until
 from variant import OFFSET
 from mysql_wire import CURSOR_EXISTS, MULTI_STATEMENTS, NEW, OLD, Client, Result
 from proxy_world import ProxyWorld
+from seata_database import UNDO_LOG
+from seata_peer import ROLLED_BACK, Peer
 
 SEED, COUNT = int(os.environ.get("SEED", 1 + OFFSET)), int(os.environ.get("COUNT", "120"))
 CONFLICT = 1213
@@ -91,7 +95,7 @@ PAY, READ = "UPDATE orders SET paid = 1 WHERE id = 7", "SELECT paid FROM orders 
 w = ProxyWorld(*sys.argv[1:5], kinds=("mysql",))
 DIRECT = urlsplit(w.dsn["mysql"])
 pool = ThreadPoolExecutor(1)
-for database in "alone", "grouped", "twin", "store":
+for database in "alone", "grouped", "mixed", "twin", "store":
     w.sql(DIRECT.geturl(), f"CREATE DATABASE {database} CHARACTER SET utf8mb4")
 twins = {caps: Client(DIRECT.geturl(), caps, "twin") for caps in (OLD, NEW)}
 twins[OLD].run("CREATE TABLE side (s int PRIMARY KEY)")
@@ -344,6 +348,47 @@ def a_new_leader_hides_no_rollback() -> None:
         play(grouped, number, move)
 
 
+def reads_wait_for_seatas_clients_and_the_doctor_misses_none() -> None:
+    port, listed, unlisted = free_port(), "jdbc:mysql://db/mixed", "jdbc:mysql://10.0.0.7:3306/mixed"
+    resource = next(r for agent in alone.leader().api("agents")["agents"] for r in agent["resources"])
+    resource = resource.removesuffix("alone") + "mixed"
+    flags = f"--seata-listen=tcp://127.0.0.1:{port}", f"--seata-databases={listed}={resource}"
+    w.sql(DIRECT._replace(path="mixed").geturl(), UNDO_LOG % ("longblob", "datetime(6)", "datetime(6)"))
+    mixed = Site("mixed", Treatyd(sys.argv[2], w.folder + "/mixed", *flags).start().ready())
+    mixed.admin.run(
+        "CREATE TABLE Stock (id int PRIMARY KEY, code varchar(9) UNIQUE, shelf int, n int)",
+        "INSERT INTO Stock VALUES (1, 'a', 1, 5), (2, 'b', 1, 5)",
+    )
+
+    def undo(*_: object) -> int:
+        mixed.admin.run("UPDATE Stock SET n = 5")
+        return ROLLED_BACK
+
+    java, reader = Peer(port, "java", [listed], undo), mixed.connect()
+    for condition in "id = 1", "code = 'A'", "shelf = 1 AND id < 2", "id < 2":
+        holder = java.begin()
+        java.register(holder, listed, "Stock:1")
+        mixed.admin.run("UPDATE Stock SET n = 0 WHERE id = 1")
+        xid = mixed.begin(reader, "SELECT n FROM Stock WHERE id = 2", "SELECT * FROM side")
+        answer = pool.submit(reader.query, f"SELECT n FROM Stock WHERE {condition}")
+        until("the reader waits", lambda xid=xid: xid.split(":")[-1] in mixed.leader().cli("lock", "waits"))
+        mixed.end(holder, "rollback")
+        check_equal(condition, answer.result().rows, [("5",)])
+
+    def finding() -> dict[str, str]:
+        url = urlsplit(mixed.proxy.dsn["mysql"])._replace(path="mixed").geturl()
+        command = [sys.argv[3], "doctor", "--json", "--data-dir", mixed.leader().data, url]
+        found = json.loads(subprocess.run(command, capture_output=True, check=False).stdout)["findings"]
+        return next(f for f in found if f["code"] == "seata_databases")
+
+    check_equal("with the entry", finding()["status"], "ok")
+    stranger = Peer(port, "java", ["jdbc:mysql://db/other", unlisted], undo)
+    found = finding()
+    check_equal("without one", (found["status"], found["command"]), ("problem", f"seata_databases = URL={resource}"))
+    for peer in java, stranger:
+        peer.close()
+
+
 def readers_share_the_checks_of_a_table_and_see_its_new_key() -> None:
     readers = [alone.connect() for _ in range(6)]
     alone.admin.run(
@@ -498,6 +543,7 @@ CASES = [
     a_column_may_have_the_name_of_a_clause,
     no_read_shows_the_state_between_two_branches,
     drawn_statements_answer_as_on_the_twin,
+    reads_wait_for_seatas_clients_and_the_doctor_misses_none,
     a_restart_hides_no_rollback,
     a_new_leader_hides_no_rollback,
 ]

@@ -1,11 +1,14 @@
 #include "tc/door/http/route/agent.h"
 
+#include "base/bytes.h"
+#include "base/command.h"
 #include "base/credential.h"
 #include "tc/door/http/query.h"
 #include "tc/door/http/reply.h"
 #include "tc/door/http/route/waiting.h"
 #include "tc/door/http/routes.h"
 #include "tc/door/http/view.h"
+#include "tc/door/seata/shared.h"
 
 #include <stdlib.h>
 
@@ -312,18 +315,42 @@ enum http_verdict http_agents(const struct http_api *api,
 
 struct agent_count {
 	const struct core *core;
-	struct bytes resource;
-	size_t n;
+	const char *seata_databases;
+	struct bytes resource, database;
+	size_t n, n_unshared;
 };
 
 static const char *take_count_param(void *ctx, struct target_param p)
 {
 	struct agent_count *count = ctx;
 
-	if (!bytes_equal(p.name, BYTES("resource")))
-		return "resource";
-	count->resource = p.value;
+	if (bytes_equal(p.name, BYTES("resource")))
+		count->resource = p.value;
+	else if (bytes_equal(p.name, BYTES("database")))
+		count->database = p.value;
+	else
+		return "resource, database";
 	return NULL;
+}
+
+/* Whether it is a Seata client's URL of a database with that name, and shares no locks with the resource. */
+static bool is_unshared_url(const struct agent_count *count, struct bytes name)
+{
+	struct bytes url, path;
+	const uint8_t *mark;
+
+	if (count->database.len == 0 ||
+	    !bytes_starts(name, SEATA_PREFIX "jdbc:"))
+		return false;
+	path = url = bytes_from(name, strlen(SEATA_PREFIX));
+	mark = memchr(url.data, '?', url.len);
+	path.len = mark ? (size_t)(mark - url.data) : url.len;
+	mark = memrchr(path.data, '/', path.len);
+	return mark &&
+	       bytes_equal(bytes_from(path, (size_t)(mark + 1 - path.data)),
+			   count->database) &&
+	       !bytes_equal(seata_shared_find(count->seata_databases, url),
+			    count->resource);
 }
 
 static bool count_resource(void *ctx, struct bytes name)
@@ -331,6 +358,7 @@ static bool count_resource(void *ctx, struct bytes name)
 	struct agent_count *count = ctx;
 
 	count->n += bytes_equal(name, count->resource);
+	count->n_unshared += is_unshared_url(count, name);
 	return true;
 }
 
@@ -349,7 +377,8 @@ enum http_verdict http_agent_count(const struct http_api *api,
 				   struct http_answer *answer,
 				   struct request *request)
 {
-	struct agent_count count = { .core = api->port->core(api->port->ctx) };
+	struct agent_count count = { .core = api->port->core(api->port->ctx),
+				     .seata_databases = api->seata_databases };
 	struct json j;
 
 	(void)request;
@@ -359,6 +388,8 @@ enum http_verdict http_agent_count(const struct http_api *api,
 	j = http_answer_json(answer, 200);
 	json_object(&j, NULL);
 	json_number(&j, "count", count.n);
+	if (count.database.len > 0)
+		json_number(&j, "unshared_seata_clients", count.n_unshared);
 	json_end(&j);
 	return HTTP_ANSWERED;
 }

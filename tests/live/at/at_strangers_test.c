@@ -615,6 +615,8 @@ static void test_a_waiting_rollback_holds_up_no_commit(void **state)
 	execute(&x[0], "DELETE FROM child WHERE id = 1");
 	execute(&x[0], "COMMIT");
 	begin_writer(&x[1], LIBRARY, 0);
+	/* Otherwise the range would wait for the deleted row. */
+	execute(&x[1], "SET @treaty_reads = 'undecided'");
 	execute(&x[1], "DELETE FROM child WHERE id <= 2");
 	REQUIRE(pthread_create(&undo, NULL, decline, &x[0]) == 0);
 	while (!x[0].done && !a_statement_waits())

@@ -194,7 +194,9 @@ def large_messages_pass_and_stream():
         same("its length", admin.run("SELECT MAX(LENGTH(b)) FROM t").rows, [(str(size),)])
     small = w.proxy("--message-max=1MiB")
     with rolled_back(c := Client(small.dsn["mysql"])):
+        c.run("BEGIN", "SET @treaty_reads = 'undecided'")  # a read that waits is buffered
         rows = c.run(f"SELECT REPEAT('x', {PAYLOAD_MAX} - 5 + id) FROM t WHERE id < 3").rows
+        c.run("COMMIT")
         same("rows beyond message_max", [len(r[0]) for r in rows], [PAYLOAD_MAX - 4, PAYLOAD_MAX - 3])
         with open(f"/proc/{small.process.pid}/status", encoding="ascii") as status:
             peak_kb = next(int(line.split()[1]) for line in status if line.startswith("VmHWM"))

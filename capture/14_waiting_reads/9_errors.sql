@@ -14,13 +14,17 @@
 CREATE OR REPLACE FUNCTION treaty_at.snapshot_at(started timestamptz) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
 DECLARE
-  rollbacks_max CONSTANT int := 200;
   now pg_snapshot := pg_current_snapshot();
+  since numeric := EXTRACT(epoch FROM started);
+  -- A rollback can end after one that began later, but hardly after a hundred.
+  older xid8 := (SELECT writer FROM treaty_at.former WHERE rel = 2 AND CASE WHEN rel = 2 THEN image::numeric < since END
+                 ORDER BY writer DESC OFFSET 100 LIMIT 1);
   unseen xid8[] := ARRAY(
     SELECT pg_snapshot_xip(now)
     UNION
-    SELECT writer FROM (SELECT * FROM treaty_at.former WHERE rel = 2 ORDER BY writer DESC LIMIT rollbacks_max) f
-    WHERE image::numeric >= EXTRACT(epoch FROM started) AND writer < pg_snapshot_xmax(now)
+    SELECT writer FROM treaty_at.former
+    WHERE rel = 2 AND writer > coalesce(older, '0') AND writer < pg_snapshot_xmax(now)
+      AND CASE WHEN rel = 2 THEN image::numeric >= since END
     ORDER BY 1);
 BEGIN
   RETURN format('%s:%s:%s', coalesce(unseen[1], pg_snapshot_xmax(now)), pg_snapshot_xmax(now),
@@ -113,8 +117,8 @@ CREATE OR REPLACE FUNCTION treaty_at.await_source(rel regclass, columns name[], 
                                                   started timestamptz)
 RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-  -- No probe has preceded a constraint's check, so a rollback that was then about to commit counts too.
-  commit_time CONSTANT interval := '100ms';
+  -- A rollback that was about to commit counts too. Only a search for duplicates has waited for that.
+  commit_time CONSTANT interval := CASE WHEN is_duplicate THEN interval '0' ELSE '100ms' END;
   tables oid[] := rel::oid || ARRAY(SELECT relid::oid FROM pg_catalog.pg_partition_tree(rel) WHERE level > 0);
   present text := pg_catalog.pg_current_snapshot();
   may_be_hidden boolean := is_duplicate AND treaty_at.has_old_snapshot() AND pg_catalog.now() < started;
@@ -176,12 +180,21 @@ BEGIN
   IF NOT treaty_at.reads_wait() THEN
     PERFORM treaty_at.fail_again();
   END IF;
-  PERFORM treaty_at.await_source(s.rel, s.columns, s.lookup, s.is_duplicate, started) FROM treaty_at.sources_of(fields) s;
-  PERFORM pg_catalog.set_config('treaty.seen', treaty_at.snapshot_at(started), true);
-  IF fields ->> 'context' <> '' AND treaty_at.has_routines() THEN -- it names the routines that were running
-    PERFORM treaty_at.await_failed_uses(treaty_at.uses_of_plan(pg_catalog.jsonb_build_array(
-      pg_catalog.jsonb_build_object('Call', fields ->> 'context'))));
-  END IF;
+  BEGIN
+    PERFORM treaty_at.await_source(s.rel, s.columns, s.lookup, s.is_duplicate, started)
+    FROM treaty_at.sources_of(fields) s;
+    PERFORM pg_catalog.set_config('treaty.seen', treaty_at.snapshot_at(started), true);
+    IF fields ->> 'context' <> '' AND treaty_at.has_routines() THEN -- it names the routines that were running
+      PERFORM treaty_at.await_failed_uses(treaty_at.uses_of_plan(pg_catalog.jsonb_build_array(
+        pg_catalog.jsonb_build_object('Call', fields ->> 'context'))));
+    END IF;
+  EXCEPTION
+    WHEN transaction_rollback OR object_not_in_prerequisite_state OR invalid_transaction_state THEN RAISE;
+    WHEN OTHERS THEN -- with its own class, this would let the statement's error stand
+      RAISE 'a statement of % has failed with %, and it is unknown whether an undecided row has caused that, because'
+        ' the check has failed too: %; roll back', pg_catalog.current_setting('treaty.xid'), fields ->> 'state', SQLERRM
+        USING ERRCODE = 'object_not_in_prerequisite_state';
+  END;
 END $$;
 
 -- What before_read() does after an error.

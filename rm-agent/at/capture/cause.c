@@ -85,7 +85,7 @@ bool cause_rewind(struct treaty_at *at, struct cause *out)
 }
 
 bool cause_await(struct treaty_at *at, const struct cause *error,
-		 const struct at_run *run, struct bytes text, uint64_t sent_ms,
+		 const struct at_run *run, struct bytes text, uint64_t sent_us,
 		 int *rc)
 {
 	struct value params[CAUSE_FIELDS + 1];
@@ -96,8 +96,8 @@ bool cause_await(struct treaty_at *at, const struct cause *error,
 	char age[24];
 
 	memcpy(params, error->fields, sizeof error->fields);
-	(void)snprintf(age, sizeof age, "%llu",
-		       (unsigned long long)(clock_ms() - sent_ms + 1));
+	(void)snprintf(age, sizeof age, "%llue-3",
+		       (unsigned long long)(clock_us() - sent_us));
 	params[CAUSE_FIELDS] = (struct value){ VALUE_TEXT, bytes_of(age) };
 	*rc = db_exec(at->db, &stmt, &at->call_arena, &none);
 	if (*rc == OK && run)

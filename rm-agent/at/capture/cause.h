@@ -20,10 +20,10 @@ struct cause {
 bool cause_rewind(struct treaty_at *at, struct cause *out);
 
 /* Waits for those changes, and aborts the local transaction again. `run` and `text` are the
- * statement that was sent at `sent_ms`, or NULL and empty. False if the error does not stand;
+ * statement that was sent at `sent_us`, or NULL and empty. False if the error does not stand;
  * db_error() then takes its place, with the code *rc. */
 bool cause_await(struct treaty_at *at, const struct cause *error,
-		 const struct at_run *run, struct bytes text, uint64_t sent_ms,
+		 const struct at_run *run, struct bytes text, uint64_t sent_us,
 		 int *rc);
 
 #endif

@@ -369,10 +369,10 @@ static void read_holder(struct treaty_at *at, char out[XID_LEN_MAX + 1])
 	(void)snprintf(out, XID_LEN_MAX + 1, "%.*s", SPAN(xid));
 }
 
-/* After the error `rc` of a statement that was sent at `sent_ms`: waits for the undecided changes
+/* After the error `rc` of a statement that was sent at `sent_us`: waits for the undecided changes
  * that may have caused it. Returns that code if the error stands. `run` is NULL for a seal alone. */
 static int await_causes(struct treaty_at *at, struct at_run *run,
-			struct bytes text, uint32_t wait_ms, uint64_t sent_ms,
+			struct bytes text, uint32_t wait_ms, uint64_t sent_us,
 			int rc)
 {
 	struct treaty_tx *tx = at->link.current(at->link.ctx);
@@ -390,7 +390,7 @@ static int await_causes(struct treaty_at *at, struct at_run *run,
 		failure = run_join(at, &a);
 	if (failure != OK) {
 		db_abort(at->db);
-	} else if (cause_await(at, &error, run, text, sent_ms, &failure)) {
+	} else if (cause_await(at, &error, run, text, sent_us, &failure)) {
 		return rc;
 	} else {
 		failure = at_fail_db(at, failure, "waiting for undecided rows");
@@ -535,7 +535,7 @@ static int try_in_transaction(struct treaty_at *at, struct at_run *run,
 		*rereads ? PROBE_AFTER_OR_REPEAT : PROBE_AFTER;
 	bool asks_to_reread = *rereads;
 	struct at_ahead a = { .n = 0 };
-	uint64_t sent_ms;
+	uint64_t sent_us;
 	int rc = tx ? enter(at, tx) : OK;
 
 	*rereads = false;
@@ -565,10 +565,10 @@ static int try_in_transaction(struct treaty_at *at, struct at_run *run,
 		};
 	if (!tx && st->kind != SQL_READ && st->kind != SQL_SELECT_LOCK)
 		local_note_write(at);
-	sent_ms = clock_ms();
+	sent_us = clock_us();
 	rc = run_among(at, run, st, &a);
 	rc = await_causes(at, run, whole_text(script), at_lock_wait_ms(at),
-			  sent_ms, rc);
+			  sent_us, rc);
 	*rereads = rc == OK && asks_to_reread &&
 		   !bytes_equal(db_value(&a.results[a.n + 1], 0, 0).data,
 				BYTES("false"));
@@ -636,10 +636,10 @@ static int try_alone(struct treaty_at *at, struct at_run *run,
 		a.n_behind += CAPTURE_SEAL_STMTS;
 	}
 	if (rc == OK) {
-		const uint64_t sent_ms = clock_ms();
+		const uint64_t sent_us = clock_us();
 
 		rc = run_among(at, run, st, &a);
-		rc = await_causes(at, run, whole_text(script), wait_ms, sent_ms,
+		rc = await_causes(at, run, whole_text(script), wait_ms, sent_us,
 				  rc);
 	}
 	if (rc != OK) {
@@ -852,7 +852,7 @@ int capture_commit(struct treaty_at *at, struct at_run *run)
 		n += CAPTURE_SEAL_STMTS;
 	}
 	if (rc == OK && n > 0) {
-		const uint64_t sent_ms = clock_ms();
+		const uint64_t sent_us = clock_us();
 
 		rc = db_exec_all(at->db, stmts, n, &at->local.arena, results,
 				 &done);
@@ -861,7 +861,7 @@ int capture_commit(struct treaty_at *at, struct at_run *run)
 				      "committing the local transaction");
 			read_holder(at, at->error.holder);
 			rc = await_causes(at, NULL, BYTES(""),
-					  at_lock_wait_ms(at), sent_ms, rc);
+					  at_lock_wait_ms(at), sent_us, rc);
 		}
 	}
 	if (rc != OK) {

@@ -95,7 +95,7 @@ class Attempt:
         self.session.sql(f"SELECT treaty_at.join('{self.xid}', seal => true)")
         probe = before(self.session, self.text) if self.has_plan else "SELECT"
         fields = {name: error.get(code) for code, name in names.items()}
-        fields["age_ms"] = (time.monotonic() - self.sent) * 1000 + 20  # the text takes that long to the server
+        fields["age_ms"] = (time.monotonic() - self.sent) * 1000
         return f"SELECT treaty_at.after_error($e${json.dumps(fields)}$e$); {probe}; SELECT treaty_at.fail_again()"
 
     def outcome(self, answer):
@@ -169,6 +169,24 @@ def test_a_duplicate_stands_after_its_first_holder_was_rolled_back(w):
     db.root.sql(RENAME.format(3))
     error = db.session.attempt(attempt.text).error
     check_equal("the outcome", attempt.outcome(db.session.attempt(attempt.after(error))), "stands")
+
+
+def test_a_rollback_counts_behind_many_later_ones(w):
+    db = shop(w, is_native=False)
+    db.root.sql(RESET)
+    holder, attempt = hold(db, RENAME.format(1)), Attempt(db, False, RENAME.format(2))
+    error = db.session.attempt(attempt.text).error
+    undo(db, holder)
+    for _ in range(300):
+        db.root.sql("SELECT treaty_at.count_rollback()")
+    check_equal("the outcome", attempt.outcome(db.session.attempt(attempt.after(error))), "a conflict")
+
+
+def test_an_error_does_not_stand_if_its_check_fails(w):
+    db = shop(w, is_native=False)
+    db.root.sql(RESET + "; REVOKE ALL ON FUNCTION treaty_at.sources_of FROM PUBLIC")
+    attempt = Attempt(db, False, "INSERT INTO account VALUES (3)")
+    db.session.fails(attempt.after(db.session.attempt(attempt.text).error), "55000", "23505", "unknown", "sources_of")
 
 
 def test_a_duplicate_that_is_newer_than_the_snapshot(w):

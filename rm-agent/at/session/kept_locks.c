@@ -49,9 +49,10 @@ static bool is_update_key(struct bytes key)
 	const size_t len = sizeof end - 1;
 	struct bytes resource, table, values;
 
+	/* The columns' names lie between the table and the values. */
 	return lock_key_parse(key, &resource, &table, &values) == OK &&
-	       table.len > len &&
-	       memcmp(table.data + table.len - len, end, len) == 0;
+	       (size_t)(values.data - table.data) == table.len + len &&
+	       memcmp(table.data + table.len, end, len) == 0;
 }
 
 int kept_locks_note(struct treaty_at *at, const struct bytes *keys, size_t n,

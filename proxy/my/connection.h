@@ -172,7 +172,8 @@ void myproxy_note_reset(struct myproxy *c);
 /* ---- relay.c: replies on their way to the client ---- */
 
 struct myproxy_delivery {
-	struct buf *held;  /* collect the packets here; NULL: send them */
+	struct buf *held; /* collect the packets here; NULL: send them */
+	size_t held_max; /* once .held is longer, the rest is dropped; 0: never */
 	bool watch_client; /* end the connection if the client closes */
 	/* Records the column definitions, if the client caches them. */
 	struct mywire_statement *statement;

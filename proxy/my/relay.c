@@ -16,6 +16,8 @@ static void emit_message(struct myproxy *c, const struct myproxy_delivery *d,
 		myproxy_to_client(c, message);
 		return;
 	}
+	if (d->held_max > 0 && d->held->len > d->held_max)
+		return;
 	mywire_put_message(d->held, &c->client_seq, message);
 	(void)myproxy_check(c, buf_error(d->held));
 }

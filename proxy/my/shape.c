@@ -205,6 +205,32 @@ static void receive_behind(struct myproxy *c, struct at_behind *behind,
 		c->db->db.error = error;
 }
 
+/* Any query of a block is held back, so its result needs a limit. A write's has none, because the
+ * engine would take the error for a sign that it has changed nothing. */
+static size_t find_held_max(const struct wire_call *call, struct bytes sql)
+{
+	static const char *const queries[] = { "SELECT", "TABLE", "(", NULL };
+	static const char *const with[] = { "WITH", NULL };
+	const struct bytes text = glance_skip(DIALECT_MYSQL, sql);
+
+	return glance_starts(text, queries) ||
+			       (glance_starts(text, with) &&
+				!glance_contains(text, "returning"))
+		       ? call->c->s->message_max
+		       : 0;
+}
+
+static void refuse_long_result(struct at_run *run)
+{
+	struct myproxy *c = ((struct wire_call *)run->ctx)->c;
+
+	drop_reply(run);
+	buf_clear(&c->last);
+	myproxy_unsupported(
+		c, run->sql,
+		"refused: in a global transaction treaty-proxy buffers a result until its rows are decided, and this one is bigger than the setting message_max; read it in pages, or outside the transaction");
+}
+
 static int run_on_wire(struct at_run *run, struct bytes text, bool rows,
 		       struct arena *arena, struct at_done *out)
 {
@@ -236,7 +262,12 @@ static int run_on_wire(struct at_run *run, struct bytes text, bool rows,
 					      arena, behind) == OK;
 		}
 		sent.delivery.held = run->request.plain ? NULL : &call->held;
+		sent.delivery.held_max =
+			find_held_max(call, text.len ? text : run->sql);
 		rc = myproxy_receive_request(c, call->request, &sent);
+		if (rc == OK && sent.delivery.held_max > 0 &&
+		    call->held.len > sent.delivery.held_max)
+			refuse_long_result(run);
 		if (run->request.plain)
 			call->held_seq = c->client_seq;
 		rc = rc == OK ? note_reply(run, &sent, asked, out)

@@ -201,6 +201,13 @@ def large_messages_pass_and_stream():
         with open(f"/proc/{small.process.pid}/status", encoding="ascii") as status:
             peak_kb = next(int(line.split()[1]) for line in status if line.startswith("VmHWM"))
         check("they were not buffered", peak_kb - small.resident_kb() < 12000, peak_kb)
+        long_result = "SELECT REPEAT('x', 600000) FROM t WHERE id < 4"
+        for start in "SELECT 1", "BEGIN":
+            c.run(start)
+            fails(c.query(long_result), REFUSED, "in pages")
+            fails(c.execute(c.prepare(long_result)), REFUSED, "in pages")
+            same("a page", [len(r[0]) for r in c.run(long_result + " LIMIT 1").rows], [600000])
+        c.run("COMMIT")
         statement = c.prepare("UPDATE t SET b = ? WHERE id = 1")
         for _ in range(3):
             c.long_data(statement, 0, "x" * 500000)

@@ -35,7 +35,7 @@ static const char usage[] =
 	"  --application NAME     the proxy's name towards treatyd\n"
 	"  --strict=no            let a connection write without an xid, and without waiting\n"
 	"                         for global locks; a rollback does not undo such a write\n"
-	"  --wait-keys=no         MySQL: let a read return an undecided row\n"
+	"  --wait-keys=no         without capture: let a read return an undecided row\n"
 	"  --agent                only run phase two, without listeners (treaty agent)\n"
 	"  -c, --config FILE      read settings from a file; options override it\n"
 	"  --check-config         validate the settings and exit\n"

@@ -378,9 +378,7 @@ static int configure_engine(void *session, struct treaty_at *at)
 	tables = p->config->trust_tables;
 	functions = p->config->trust_functions;
 	(void)pthread_mutex_unlock(&p->lock);
-	rc = treaty_at_wait_keys(at,
-				 p->config->wait_keys &&
-					 s->upstream->dialect == DIALECT_MYSQL);
+	rc = treaty_at_wait_keys(at, p->config->wait_keys);
 	if (rc == OK)
 		rc = trust_names(at, tables, treaty_at_trust_table);
 	return rc == OK ? trust_names(at, functions, treaty_at_trust_function)

@@ -25,7 +25,9 @@ uint64_t mark_of_server(struct bytes resource)
 
 	while (end > 0 && resource.data[end - 1] != '/')
 		end--;
-	if (end > 0)
+	/* Only on MySQL does a connection reach the server's other databases. */
+	if (end > 0 && !bytes_has_prefix(resource, BYTES("postgresql:")) &&
+	    !bytes_has_prefix(resource, BYTES("sqlite:")))
 		resource.len = end;
 	return hash_bytes(~(uint64_t)MARK_SEED, resource);
 }

@@ -31,7 +31,8 @@
 
 enum { MARK_DESCRIBED = 1, MARK_UNDESCRIBED, MARK_SEATA, MARK_SHAPE };
 
-/* The same for all resources that agree up to their last slash. */
+/* On MySQL, the same for all resources that agree up to their last slash. On PostgreSQL and
+ * SQLite, each database counts as a server. */
 uint64_t mark_of_server(struct bytes resource);
 /* `table` is as lock keys name it. The case of tables and columns does not count. */
 uint64_t mark_of_table(struct bytes resource, struct bytes table);

@@ -146,8 +146,7 @@ int at_wrap(const struct at_link *link, struct db *db, const void *native,
 		return rc;
 	}
 	at->targets.shared = at_resource_catalog(at->resource);
-	at->wait_keys = at->dialect == DIALECT_MYSQL && link->treatyd &&
-			!agent_no_wait_reads(link->treatyd);
+	at->wait_keys = link->treatyd && !agent_no_wait_reads(link->treatyd);
 	BACKEND_DO(at, attach, at);
 	*out = at;
 	return OK;

@@ -15,7 +15,7 @@
 	" ELSE pg_catalog.pg_get_functiondef(p.oid) !~ ' LANGUAGE [^ ]+ (IMMUTABLE|STABLE)' END"
 
 /* $1: the function. $2, if it is there: the schema. Gives the oids of those that may write,
- * .overloads_builtin, .may_set and .locks. */
+ * .overloads_builtin, .may_set, .locks and whether one may read tables. */
 #define ABOUT_PG(schema) \
 	"SELECT pg_catalog.string_agg(p.oid::pg_catalog.text, ',') FILTER (WHERE" \
 	" CASE WHEN " BUILT_IN " THEN p.proname IN (" PG_WRITING_BUILTINS ")" \
@@ -26,7 +26,8 @@
 	" AND e.extname IN (" PG_HARMLESS_EXTENSIONS ")) END)," \
 	" pg_catalog.bool_or(" BUILT_IN "), pg_catalog.bool_or(CASE WHEN " BUILT_IN \
 	" THEN p.proname = 'set_config' ELSE p.probin IS NULL END)," \
-	" pg_catalog.bool_or(p.prosrc ~* 'pg_(try_)?advisory_(xact_)?lock')" \
+	" pg_catalog.bool_or(p.prosrc ~* 'pg_(try_)?advisory_(xact_)?lock')," \
+	" pg_catalog.bool_or(NOT " BUILT_IN " AND p.probin IS NULL AND p.provolatile <> 'i')" \
 	" FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace" \
 	" WHERE p.proname = $1::pg_catalog.text::pg_catalog.name AND n.nspname = " schema
 
@@ -77,6 +78,8 @@ int function_look_up(struct db *db, const struct sql_call *call,
 	out->overloads_builtin =
 		pg && bytes_equal(db_value(&r, 0, 1).data, BYTES("t"));
 	out->may_set = pg && bytes_equal(db_value(&r, 0, 2).data, BYTES("t"));
+	if (pg && bytes_equal(db_value(&r, 0, 4).data, BYTES("t")))
+		out->reads = FUNCTION_READS_UNKNOWN;
 	if (out->stored)
 		rc = function_search_reads(&s, call, &out->reads);
 	out->locks =

@@ -18,7 +18,8 @@
 struct sql_call;
 struct sql_statement;
 
-/* MySQL: how a stored function reads tables. Of several, the highest counts. */
+/* How a stored function reads tables. Of several, the highest counts. On PostgreSQL it is nothing
+ * or unknown. */
 enum function_reads {
 	FUNCTION_READS_NOTHING,
 	FUNCTION_READS_AS_CALLER, /* by subqueries, which lock unless a SELECT calls it */

@@ -126,6 +126,8 @@ static int follow_row(struct function_search *s, const struct db_result *r,
 	bool writes = value_has_text(kind, "w");
 	int rc = OK;
 
+	if (!value_has_text(kind, "r") || db_value(r, row, READS).data.len > 0)
+		s->reads = FUNCTION_READS_UNKNOWN;
 	if (s->versions)
 		put_item(s->versions, ',', db_value(r, row, VERSION).data);
 	if (!value_has_text(kind, "r") &&

@@ -28,10 +28,10 @@ struct function_search {
 
 	enum function_found found;
 	struct bytes schema, name;
-	enum function_reads
-		reads;     /* MySQL: of the functions that a view calls */
-	bool locks;        /* MySQL: see function_facts */
-	bool calls_stored; /* MySQL: a view calls a stored function */
+	/* Of the functions that a view calls; on PostgreSQL also of a view or policy itself. */
+	enum function_reads reads;
+	bool locks;               /* MySQL: see function_facts */
+	bool calls_stored;        /* MySQL: a view calls a stored function */
 	struct bytes view_schema; /* MySQL: of the view that was asked about */
 	/* PostgreSQL: the oids that the result depends on, each behind a comma.
 	 * They add up over all searches; the caller initialises both. */

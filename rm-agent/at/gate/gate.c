@@ -1,5 +1,6 @@
 #include "rm-agent/at/gate/gate.h"
 
+#include "base/os/clock.h"
 #include "rm-agent/at/capture/statement.h"
 #include "rm-agent/at/dispatch/no_xid.h"
 #include "rm-agent/at/gate/passed.h"
@@ -73,8 +74,10 @@ int at_gate_new(struct treaty *t, const struct treaty_at_options *options,
 	g->t = t;
 	g->options = options;
 	g->session = *session;
-	g->proxy = (struct at_proxy){ wait_must_end, g, session->client,
-				      &g->isolation };
+	g->proxy = (struct at_proxy){ .interrupted = wait_must_end,
+				      .ctx = g,
+				      .client = session->client,
+				      .isolation = &g->isolation };
 	buf_init(&g->message, &mem_heap);
 	buf_init(&g->read_check, &mem_heap);
 	passed_init(&g->passed, &mem_heap, session->dialect);
@@ -527,9 +530,11 @@ static int choose_route(struct at_gate *g, struct at_gate_scope scope,
 			rc = trust_check_locks(at, g->tx);
 		if (rc == OK)
 			rc = BACKEND(at, after_calls, at, script, NULL);
-		if (BACKEND(at, holds_read, at))
+		if (at->names_keys || BACKEND(at, holds_read, at))
 			*route = AT_ROUTE_ENGINE;
-		return rc == OK && note_read(g, script) ? audit_start(at) : rc;
+		else if (rc == OK && note_read(g, script))
+			rc = audit_start(at);
+		return rc;
 	}
 	if (!has_xid(scope) && !engine_is_needed(g))
 		*route = pass_unjudged(g, sql);
@@ -543,6 +548,8 @@ enum at_route at_gate_route(struct at_gate *g, struct at_gate_scope scope,
 
 	if (g->session.dialect == DIALECT_MYSQL)
 		isolation_note(&g->isolation, sql, !g->busy);
+	if (!g->busy)
+		g->proxy.idle_us = clock_us();
 	g->busy = true;
 	if (!at_gate_judges(g, scope))
 		return pass_unjudged(g, sql);
@@ -572,6 +579,12 @@ enum at_route at_gate_route(struct at_gate *g, struct at_gate_scope scope,
 	return route;
 }
 
+static bool may_hold_read(const struct treaty_at *at,
+			  const struct sql_statement *st)
+{
+	return at->wait_keys && st->n_reads + st->n_calls > 0;
+}
+
 bool at_gate_passes(struct at_gate *g, struct at_gate_scope scope,
 		    struct bytes sql)
 {
@@ -599,6 +612,7 @@ bool at_gate_passes(struct at_gate *g, struct at_gate_scope scope,
 		 trust_knows_calls(&at->trust, &script->statements[0]);
 	if (passes && has_xid(scope))
 		passes = g->passed.queries.len == 0 && !at->local.wrote &&
+			 !may_hold_read(at, &script->statements[0]) &&
 			 bind_xid(g, scope.xid) == OK &&
 			 at_lets_pass(at, script) && !note_read(g, script);
 	else if (passes)

@@ -10,245 +10,25 @@
 #include "rm-agent/at/mysql/scans.h"
 #include "rm-agent/at/mysql/snapshot.h"
 #include "rm-agent/at/read/lock_rows.h"
+#include "rm-agent/at/read/named_rows.h"
 #include "rm-agent/at/session/scan_keys.h"
 #include "rm-agent/at/text/equalities.h"
 #include "rm-agent/at/text/splits.h"
 #include "rm-agent/db/driver.h"
 #include "undo/quote.h"
 
-#define NAMED_ROWS_MAX 30000 /* each may take two of a message's keys */
-#define LOOKUP_ROWS    500   /* of one query */
-#define KEY_PARTS_MAX  32    /* MariaDB's limit; MySQL's is 16 */
-
-/* A key of work.target, and the values that the statement gives it. */
-struct named_key {
-	size_t index; /* 0: the primary key; else 1 + its place in cat.uniques */
-	const size_t *columns;
-	size_t n_columns;
-	struct buf values; /* of struct value, row after row */
-	size_t n_rows;
-	const struct value_key *
-		foreign; /* if set, the columns are this foreign key's, and .index is 0 */
-};
-
-/* ---- the named values ---- */
-
-static void named_key_init(struct named_key *k, const struct work *w,
-			   size_t index)
-{
-	const struct catalog_table *c = &w->target->cat;
-
-	*k = (struct named_key){
-		.index = index,
-		.columns =
-			index ? c->uniques[index - 1].columns : c->table->key,
-		.n_columns = index ? c->uniques[index - 1].n : c->table->n_key,
-	};
-	buf_init(&k->values, &w->arena->as_mem);
-}
-
-static void add_named_row(struct named_key *k, const struct value *row)
-{
-	buf_put(&k->values, (struct bytes){ (const uint8_t *)row,
-					    k->n_columns * sizeof *row });
-	k->n_rows++;
-}
-
-static const struct value *named_row(const struct named_key *k, size_t i)
-{
-	return (const struct value *)(const void *)k->values.data +
-	       i * k->n_columns;
-}
-
-static struct value given_value(const struct work *w, const struct equality *e)
-{
-	const struct value v = scans_given_value(w, e);
-
-	return e->simple == SQL_NUMBER ? (struct value){ VALUE_TEXT, v.data }
-				       : v;
-}
-
-/* Whether the rows that equal the value all have the key that it converts to. */
-static bool names_one_value(const struct work *w, size_t column,
-			    const struct equality *e)
-{
-	const struct column *c = &w->target->table->columns[column];
-	const enum value_type type = scans_given_value(w, e).type;
-
-	if (type == VALUE_NULL) /* for <=> */
-		return false;
-	if (c->class == VALUE_TEXT || c->class == VALUE_BYTES)
-		return (type == VALUE_TEXT || type == VALUE_BYTES) &&
-		       !bytes_starts(c->type, "set(");
-	return e->simple != SQL_BYTES || c->class == VALUE_BIT;
-}
-
-/* Adds each combination of the columns' values. Values of one (a, b) row go together. */
-static int combine_values(const struct work *w, const struct equalities *e,
-			  struct named_key *k)
-{
-	const struct equality **given[KEY_PARTS_MAX];
-	size_t n[KEY_PARTS_MAX] = { 0 }, step[KEY_PARTS_MAX], total = 1;
-
-	for (size_t c = 0; c < k->n_columns; c++) {
-		bool paired = false;
-
-		given[c] = arena_array(w->arena, e->n, sizeof(void *));
-		if (!given[c])
-			return at_no_memory(w->at);
-		for (size_t i = 0; i < e->n; i++)
-			if (!e->items[i].is_partial &&
-			    work_find_column(w, e->items[i].column) ==
-				    k->columns[c])
-				given[c][n[c]++] = &e->items[i];
-		for (size_t i = 0; i < n[c]; i++)
-			if (!names_one_value(w, k->columns[c], given[c][i]))
-				return OK;
-		if (n[c] == 0)
-			return OK;
-		step[c] = total;
-		for (size_t p = 0; !paired && p < c; p++) {
-			paired = n[p] == n[c];
-			for (size_t i = 0; paired && i < n[c]; i++)
-				paired = given[c][i]->row &&
-					 given[c][i]->row == given[p][i]->row;
-			if (paired)
-				step[c] = step[p];
-		}
-		if (!paired && total <= NAMED_ROWS_MAX)
-			total *= n[c];
-	}
-	if (total > NAMED_ROWS_MAX)
-		return at_fail(
-			w->at, E_UNSUPPORTED,
-			"refused: with wait_keys, a statement may name at most %d rows of %.*s, and at most lock_keys_max; split its list",
-			NAMED_ROWS_MAX, SPAN(w->target->name));
-	for (size_t i = 0; i < total; i++) {
-		struct value row[KEY_PARTS_MAX];
-
-		for (size_t c = 0; c < k->n_columns; c++)
-			row[c] = given_value(w, given[c][i / step[c] % n[c]]);
-		add_named_row(k, row);
-	}
-	return OK;
-}
-
-static bool is_system_schema(struct bytes schema)
-{
-	return sql_same_name(SQL_MYSQL, schema, BYTES("information_schema")) ||
-	       sql_same_name(SQL_MYSQL, schema, BYTES("performance_schema")) ||
-	       sql_same_name(SQL_MYSQL, schema, BYTES("sys"));
-}
-
-/* Leaves work.target NULL if no global transaction can hold a row of the table. */
-static int load_read_target(struct work *w, const struct sql_table *table)
-{
-	struct treaty_at *at = w->at;
-	bool same;
-	int rc;
-
-	w->target = NULL;
-	if (table->name.text.len == 0 || is_system_schema(table->schema.text))
-		return OK;
-	rc = at_attach(at);
-	if (rc == E_UNSUPPORTED) { /* the proxy does not serve this database */
-		at_error_clear(at);
-		return OK;
-	}
-	if (rc == OK && at->targets.unverified)
-		rc = at_verify_settings(at, &same);
-	if (rc != OK)
-		return rc;
-	do {
-		w->target = NULL;
-		rc = targets_get(&at->targets, at->db, table->schema.text,
-				 table->name.text, &w->target);
-		/* It is a WITH query, or the server will reject the statement. */
-		if (rc == E_NOTFOUND)
-			return OK;
-		if (rc != OK)
-			return at_fail_db(at, rc, "reading the catalog");
-	} while ((rc = description_check_expiry(w)) == E_AGAIN);
-	if (rc != OK || w->target->cat.temporary)
-		w->target = NULL;
-	return rc;
-}
+#define LOOKUP_ROWS 500 /* of one query */
 
 static int load_keyed_target(struct work *w, const struct sql_table *table)
 {
-	const int rc = load_read_target(w, table);
+	const int rc = named_rows_load_target(w, table);
 
 	if (w->target && w->target->table->n_key == 0)
 		w->target = NULL;
 	return rc;
 }
 
-/* Finds the first key of the table that its conditions give in full; else .n_rows is 0. */
-static int find_named_key(struct work *w, struct equalities *e,
-			  const struct sql_table *table, struct named_key *k)
-{
-	int rc;
-
-	k->n_rows = 0;
-	w->target = NULL;
-	equalities_find(e, table);
-	if (e->error != OK)
-		return at_no_memory(w->at);
-	rc = load_read_target(w, table);
-	for (size_t i = 0;
-	     rc == OK && w->target && w->target->table->n_key > 0 &&
-	     k->n_rows == 0 && i <= w->target->cat.n_uniques;
-	     i++) {
-		named_key_init(k, w, i);
-		if (k->n_columns <= KEY_PARTS_MAX)
-			rc = combine_values(w, e, k);
-	}
-	return rc;
-}
-
-int named_keys_detect(struct treaty_at *at, const struct sql_statement *st,
-		      bool *is_read)
-{
-	struct work w = { .at = at,
-			  .tx = at->link.current(at->link.ctx),
-			  .script = st->script,
-			  .st = st,
-			  .arena = &at->call_arena };
-	int rc = OK;
-
-	for (size_t i = 0; rc == OK && !w.target && i < st->n_reads; i++)
-		rc = load_read_target(&w, &st->reads[i]);
-	*is_read |= w.target != NULL;
-	if (rc != OK || w.target || !scans_has_reading_call(at, st))
-		return rc;
-	rc = at_attach(at);
-	*is_read |= rc == OK;
-	if (rc != E_UNSUPPORTED)
-		return rc;
-	at_error_clear(at); /* the proxy does not serve this database */
-	return OK;
-}
-
 /* ---- their lock keys ---- */
-
-/* Integers for an integer primary key are their own lock texts. */
-static bool needs_lookup(const struct table *t, const struct named_key *k)
-{
-	for (size_t i = 0; i < k->n_rows * k->n_columns; i++) {
-		const struct column *c =
-			&t->columns[k->columns[i % k->n_columns]];
-		const struct value v = named_row(k, 0)[i];
-		const size_t sign = bytes_starts(v.data, "-");
-
-		if (k->index > 0 || c->class != VALUE_INT ||
-		    v.type == VALUE_BYTES || v.data.len == sign)
-			return true;
-		for (size_t b = sign; b < v.data.len; b++)
-			if (v.data.data[b] < '0' || v.data.data[b] > '9')
-				return true;
-	}
-	return false;
-}
 
 /* A parameter, converted to the column's type. */
 static void put_converted(struct buf *sql, const struct target *t,
@@ -382,7 +162,8 @@ static int look_up_rows(struct work *w, const struct named_key *k,
 		return at_fail_db(w->at, rc, "reading the catalog");
 	if (!params)
 		return at_no_memory(w->at);
-	memcpy(params, named_row(k, first), n * k->n_columns * sizeof *params);
+	memcpy(params, named_key_row(k, first),
+	       n * k->n_columns * sizeof *params);
 	aside = aside && k->index > 0;
 	for (size_t c = 0; rc == OK && aside && c < k->n_columns; c++)
 		if (t->columns[k->columns[c]].class == VALUE_TIMESTAMPTZ)
@@ -425,54 +206,6 @@ static int look_up_rows(struct work *w, const struct named_key *k,
 					 : read.error.message);
 }
 
-/* Adds the key of a row, or of a unique value, as writers take it. */
-static int add_lock_key(struct work *w, const struct named_key *k,
-			const struct value *texts, struct lock_keys *keys)
-{
-	const struct target *t = w->target;
-	const struct table *table = t->table;
-	struct value *values =
-		arena_array(w->arena, table->n_columns, sizeof *values);
-	struct bytes *locks =
-		arena_array(w->arena, table->n_key + t->n_more, sizeof *locks);
-	const struct row row = { values, locks };
-	struct buf key;
-	int rc = values && locks ? value_keys_load(w->target) : E_NOMEM;
-
-	for (size_t i = 0; rc == OK && i < k->n_columns; i++) {
-		const size_t c = k->columns[i];
-
-		if (texts[i].type == VALUE_NULL)
-			return OK;
-		values[c] = (struct value){ table->columns[c].class,
-					    texts[i].data };
-		for (size_t p = 0; p < table->n_key; p++)
-			if (table->key[p] == c && table->columns[c].folds)
-				locks[p] = texts[i].data;
-		for (size_t p = 0; p < t->n_more; p++)
-			if (t->more[p] == c)
-				locks[table->n_key + p] = texts[i].data;
-	}
-	buf_init(&key, &w->arena->as_mem);
-	if (rc == OK && k->foreign)
-		rc = value_key_put(&key, keys->resource, t, k->foreign, &row);
-	else if (rc == OK)
-		rc = k->index == 0
-			     ? lock_keys_put(&key, keys->resource, table, &row)
-			     : value_key_put(
-				       &key, keys->resource, t,
-				       &t->values[t->cat.unseen + k->index - 1],
-				       &row);
-	/* Shared, so that the new children of a row are no obstacle. */
-	if (rc == OK)
-		rc = lock_keys_add_in(
-			keys, k->foreign ? k->foreign->schema : table->schema,
-			buf_bytes(&key), true);
-	return rc == OK ? OK
-			: at_fail(w->at, rc, "making a lock key of %.*s: %s",
-				  SPAN(table->name), err_name(rc));
-}
-
 /* Seata's clients lock only primary keys, as Java prints them. That is plain for integers. */
 static int add_seata_keys(struct work *w, const struct named_key *k,
 			  struct lock_keys *keys)
@@ -485,7 +218,7 @@ static int add_seata_keys(struct work *w, const struct named_key *k,
 
 	if (rc != OK || !marks.seata)
 		return rc;
-	if (k->foreign || needs_lookup(t, k))
+	if (k->foreign || named_key_needs_lookup(t, k))
 		return scan_keys_add_any(keys, &marks.seata, 1);
 	values = arena_array(w->arena, t->n_columns, sizeof *values);
 	buf_init(&key, &w->arena->as_mem);
@@ -499,7 +232,7 @@ static int add_seata_keys(struct work *w, const struct named_key *k,
 		for (size_t c = 0; c < k->n_columns; c++)
 			values[k->columns[c]] =
 				(struct value){ VALUE_INT,
-						named_row(k, i)[c].data };
+						named_key_row(k, i)[c].data };
 		buf_clear(&key);
 		rc = lock_keys_put_common(&key, keys->resource, t,
 					  &(struct row){ .values = values },
@@ -525,9 +258,10 @@ static int add_named_key(struct work *w, const struct named_key *k,
 	if (buf_error(&k->values) != OK ||
 	    (k->n_rows > 0 && add_seata_keys(w, k, keys) != OK))
 		return at_no_memory(w->at);
-	if (!needs_lookup(w->target->table, k)) {
+	if (!named_key_needs_lookup(w->target->table, k)) {
 		for (size_t i = 0; rc == OK && i < k->n_rows; i++)
-			rc = add_lock_key(w, k, named_row(k, i), keys);
+			rc = named_key_add_lock(w, k, named_key_row(k, i),
+						keys);
 		return rc;
 	}
 	named_key_init(&primary, w, 0);
@@ -539,51 +273,21 @@ static int add_named_key(struct work *w, const struct named_key *k,
 		for (size_t i = 0; rc == OK && i < r.n_rows; i++) {
 			const struct value *texts = &r.values[i * r.n_columns];
 
-			rc = add_lock_key(w, k, texts, keys);
+			rc = named_key_add_lock(w, k, texts, keys);
 			if (rc == OK && k->index > 0)
-				rc = add_lock_key(w, &primary,
-						  texts + k->n_columns, keys);
+				rc = named_key_add_lock(w, &primary,
+							texts + k->n_columns,
+							keys);
 		}
 	}
 	return rc;
-}
-
-static bool has_assignments(const struct sql_statement *st)
-{
-	return st->kind == SQL_UPDATE || st->source == SQL_FROM_SET;
-}
-
-/* The expression that an UPDATE, or an INSERT's i-th row, gives the column; empty if none. */
-static struct sql_span written_span(const struct work *w, size_t i,
-				    size_t column)
-{
-	const struct sql_statement *st = w->st;
-	size_t place = 0;
-
-	if (has_assignments(st)) {
-		for (size_t a = 0; a < st->n_assigns; a++)
-			if (work_find_column(
-				    w, st->assigns[a].columns->name.text) ==
-			    column)
-				return st->assigns[a].value.span;
-		return (struct sql_span){ 0 };
-	}
-	while (place < st->n_columns &&
-	       work_find_column(w, st->columns[place].name.text) != column)
-		place++;
-	for (size_t c = 0; st->n_columns == 0 && c < column; c++)
-		place += !w->target->cat.columns[c].invisible;
-	if (place >= st->rows[i].n_values ||
-	    (st->n_columns == 0 && w->target->cat.columns[column].invisible))
-		return (struct sql_span){ 0 };
-	return st->rows[i].values[place].span;
 }
 
 /* Adds each written row that gives all of the key's columns as constants or parameters. */
 static void add_given_rows(const struct work *w, struct equalities *e,
 			   struct named_key *k)
 {
-	const size_t n_rows = has_assignments(w->st) ? 1 : w->st->n_rows;
+	const size_t n_rows = named_rows_count_written(w->st);
 
 	for (size_t i = 0; i < n_rows; i++) {
 		struct value row[KEY_PARTS_MAX];
@@ -592,10 +296,11 @@ static void add_given_rows(const struct work *w, struct equalities *e,
 
 		while (c < k->n_columns && c < KEY_PARTS_MAX &&
 		       equalities_read_value(
-			       e, written_span(w, i, k->columns[c]), &given))
-			row[c++] = given_value(w, &given);
+			       e, named_rows_written_span(w, i, k->columns[c]),
+			       &given))
+			row[c++] = named_key_value(w, &given);
 		if (c == k->n_columns)
-			add_named_row(k, row);
+			named_key_add_row(k, row);
 	}
 }
 
@@ -798,7 +503,7 @@ static bool add_shown_rows(const struct work *w, const struct duplicate *d,
 				    splits.parts[i * k->n_columns + c],
 				    &row[c]))
 				return false;
-		add_named_row(k, row);
+		named_key_add_row(k, row);
 	}
 	return rc == OK || rc == E_INVALID; /* then it is of another index */
 }
@@ -833,44 +538,12 @@ static int add_written_keys(struct work *w, struct equalities *e,
 
 /* ---- the whole statement ---- */
 
-static struct work work_beside(const struct work *statement)
-{
-	return (struct work){ .at = statement->at,
-			      .tx = statement->tx,
-			      .script = statement->script,
-			      .st = statement->st,
-			      .run = statement->run,
-			      .arena = &statement->at->call_arena };
-}
-
-static size_t count_tables(const struct sql_statement *st)
-{
-	return st->n_reads + (st->kind == SQL_UPDATE || st->kind == SQL_DELETE);
-}
-
-/* Whether a subquery locks the table with SKIP LOCKED, as a job queue's write does. */
-static bool is_skipped(const struct sql_statement *st,
-		       const struct sql_table *table)
-{
-	for (size_t q = 0; q < st->n_lockers; q++) {
-		const struct sql_statement *locker = &st->lockers[q];
-
-		for (size_t i = 0;
-		     lock_rows_skips(locker) && i < locker->n_locked; i++)
-			if (sql_same_name(SQL_MYSQL,
-					  locker->locked[i].name.text,
-					  table->name.text))
-				return true;
-	}
-	return false;
-}
-
 /* Adds the keys of the tables that have more than `n_locked` named rows, and notes the scans. */
 static int add_tables(struct work *w, struct equalities *e, struct scans *scans,
 		      uint64_t n_locked, bool scans_target)
 {
 	const struct sql_statement *st = w->st;
-	const size_t n_tables = count_tables(st);
+	const size_t n_tables = named_rows_count_tables(st);
 	int rc = OK;
 
 	for (size_t i = 0; rc == OK && i < n_tables; i++) {
@@ -878,12 +551,12 @@ static int add_tables(struct work *w, struct equalities *e, struct scans *scans,
 			i < st->n_reads ? &st->reads[i] : &st->target;
 		struct named_key k;
 
-		rc = find_named_key(w, e, table, &k);
+		rc = named_key_find(w, e, table, &k);
 		if (rc != OK || !w->target)
 			continue;
 		/* SKIP LOCKED is told to leave undecided rows out. */
 		if ((k.n_rows == 0 || n_tables > 1) && !lock_rows_skips(st) &&
-		    !is_skipped(st, table))
+		    !named_rows_are_skipped(st, table))
 			rc = scans_note_table(scans, w, table, e, k.n_rows > 0);
 		if (rc == OK && scans_target && table == &st->target &&
 		    scan_keys_add_table(scans->keys, w->target->table->schema,
@@ -898,7 +571,7 @@ static int add_tables(struct work *w, struct equalities *e, struct scans *scans,
 int named_keys_collect_early(const struct work *statement,
 			     struct statement_check *check)
 {
-	struct work w = work_beside(statement);
+	struct work w = named_rows_work(statement);
 	struct lock_keys keys = { 0 };
 	struct equalities e;
 	struct scans scans;
@@ -908,7 +581,8 @@ int named_keys_collect_early(const struct work *statement,
 		return OK;
 	equalities_init(&e, w.st, &w.at->scripts.options, w.arena);
 	rc = local_lock_keys(w.at, w.arena, &keys) == OK
-		     ? scans_init(&scans, &w, count_tables(w.st), &keys)
+		     ? scans_init(&scans, &w, named_rows_count_tables(w.st),
+				  &keys)
 		     : at_no_memory(w.at);
 	if (rc == OK)
 		rc = add_tables(&w, &e, &scans, UINT64_MAX, false);
@@ -943,8 +617,8 @@ int named_keys_collect(const struct work *statement, uint64_t n_locked,
 {
 	struct treaty_at *at = statement->at;
 	const struct sql_statement *st = statement->st;
-	struct work w = work_beside(statement);
-	const size_t n_tables = count_tables(st);
+	struct work w = named_rows_work(statement);
+	const size_t n_tables = named_rows_count_tables(st);
 	const bool writes = work_writes(statement);
 	const bool fires =
 		writes && scans_has_reading_trigger(statement->target);
@@ -964,7 +638,7 @@ int named_keys_collect(const struct work *statement, uint64_t n_locked,
 
 	at->local.n_keys = 0;
 	if (n_tables == 0 && !met_rows && !is_duplicate && !fires &&
-	    !scans_has_reading_call(at, st))
+	    !trust_calls_reader(at, st))
 		return OK;
 	if (n_tables > 1 || st->kind == SQL_INSERT || st->kind == SQL_REPLACE)
 		n_locked = 0;

@@ -6,21 +6,7 @@
  * writers take. A row need not exist. Its other tables get scans (scans.h). Failures set the connection's error.
  */
 
-#include "rm-agent/at/image/work.h"
-
-/* Sets *is_read if the statement reads a table in a database that is served; else leaves it alone.
- * It may read the catalog. */
-MUST_CHECK int named_keys_detect(struct treaty_at *at,
-				 const struct sql_statement *st, bool *is_read);
-
-/* What a statement's check covers. All zero before it runs. */
-struct statement_check {
-	struct bytes *early_keys; /* in at->call_arena */
-	size_t n_early_keys;
-	bool has_scan, is_wide, is_hidden; /* as in struct scans */
-	/* A write has failed for a duplicate key, and neither it nor the error tells the value. */
-	bool is_unnamed;
-};
+#include "rm-agent/at/read/wait_keys.h"
 
 /* Before a read runs: keeps the scans of its joins in *check, if scans.h needs them. */
 MUST_CHECK int named_keys_collect_early(const struct work *statement,

@@ -2,53 +2,12 @@
 
 #include "base/wire/marks.h"
 #include "rm-agent/at/mysql/snapshot.h"
+#include "rm-agent/at/read/named_rows.h"
 #include "rm-agent/at/session/row_marks.h"
 #include "rm-agent/at/session/scan_keys.h"
 #include "rm-agent/db/driver.h"
 #include "rm-agent/db/read_tables.h"
 #include "undo/quote.h"
-
-#define FILTERS_MAX       4
-#define FILTER_VALUES_MAX 500
-
-/* Each row that the statement uses has one of these values in the column. */
-struct column_filter {
-	size_t column;
-	struct value *values;
-	size_t n;
-};
-
-struct scanned_table {
-	const struct sql_table *reference;
-	/* A copy, because a later description may replace the target. */
-	const struct table *table;
-	struct column_filter filters[FILTERS_MAX];
-	size_t n_filters;
-	struct column_join joins[COLUMN_JOINS_MAX];
-	size_t n_joins;
-	bool is_named, is_view, has_source;
-	bool is_source; /* then it gets no more filters, or its scan would miss rows of the query */
-	const bool *
-		is_indexed; /* for each column: an index is known to start with it */
-};
-
-struct value scans_given_value(const struct work *w, const struct equality *e)
-{
-	struct value v = { VALUE_BYTES, e->text };
-
-	if (e->simple == SQL_PARAM)
-		return w->run && e->param < w->run->n_params
-			       ? w->run->params[e->param]
-			       : (struct value){ 0 };
-	/* The statement's text has been converted as a whole. */
-	if (e->simple != SQL_BYTES &&
-	    (!e->is_binary || charset_from_utf8(&w->at->db->charset, w->arena,
-						e->text, &v.data) != OK))
-		return (struct value){ e->simple == SQL_NUMBER ? VALUE_NUMBER
-							       : VALUE_TEXT,
-				       e->text };
-	return v;
-}
 
 int scans_init(struct scans *s, struct work *w, size_t n_tables,
 	       struct lock_keys *keys)
@@ -116,23 +75,6 @@ static int add_reader(struct scans *s, struct work *w, enum table_reader reader,
 	return rc == OK ? OK : at_no_memory(w->at);
 }
 
-/* Nothing is known of a trusted function. */
-static bool may_read(const struct treaty_at *at, const struct sql_call *call)
-{
-	return at->trust.reads != FUNCTION_READS_NOTHING ||
-	       trust_has_function(&at->trust, call->schema.text,
-				  call->name.text);
-}
-
-bool scans_has_reading_call(const struct treaty_at *at,
-			    const struct sql_statement *st)
-{
-	for (size_t i = 0; i < st->n_calls; i++)
-		if (may_read(at, &st->calls[i]))
-			return true;
-	return false;
-}
-
 int scans_add_calls(struct scans *s, struct work *w)
 {
 	int rc = OK;
@@ -140,25 +82,17 @@ int scans_add_calls(struct scans *s, struct work *w)
 	for (size_t i = 0; rc == OK && i < w->st->n_calls; i++) {
 		const struct sql_call *call = &w->st->calls[i];
 
-		if (may_read(w->at, call))
+		if (trust_call_may_read(w->at, call))
 			rc = add_reader(s, w, READER_ROUTINE, call->schema.text,
 					call->name.text);
 	}
 	return rc;
 }
 
-static bool has_reason(const struct target *target, enum catalog_code code)
-{
-	for (size_t i = 0; i < target->cat.n_reasons; i++)
-		if (target->cat.reasons[i].code == code)
-			return true;
-	return false;
-}
-
 /* A trigger with a query counts as one that may write, so the application has accepted it. */
 bool scans_has_reading_trigger(const struct target *target)
 {
-	return target && has_reason(target, CATALOG_WHY_TRIGGER);
+	return target && named_rows_has_reason(target, CATALOG_WHY_TRIGGER);
 }
 
 int scans_add_triggers(struct scans *s, struct work *w,
@@ -168,53 +102,6 @@ int scans_add_triggers(struct scans *s, struct work *w,
 }
 
 /* ---- filters ---- */
-
-/* Keeps the filter if each of its values has a mark. */
-static bool keep_filter(struct scanned_table *t, struct column_filter f)
-{
-	const struct column *c = &t->table->columns[f.column];
-	uint64_t mark;
-
-	for (size_t i = 0; i < f.n; i++)
-		if (!row_marks_value(c, 0, f.values[i], &mark))
-			return false;
-	if (f.n > FILTER_VALUES_MAX || t->n_filters == FILTERS_MAX)
-		return false;
-	t->filters[t->n_filters++] = f;
-	return true;
-}
-
-static int add_constant_filters(struct scanned_table *t, struct work *w,
-				const struct equalities *e)
-{
-	for (size_t c = 0; e->n > 0 && c < t->table->n_columns; c++) {
-		struct column_filter f = { .column = c };
-
-		for (size_t i = 0;
-		     row_marks_cover(&t->table->columns[c]) && i < e->n; i++) {
-			struct value v;
-
-			if (e->items[i].is_partial ||
-			    !sql_same_name(SQL_MYSQL, e->items[i].column,
-					   t->table->columns[c].name))
-				continue;
-			f.values = f.values ? f.values
-					    : arena_array(w->arena, e->n,
-							  sizeof *f.values);
-			if (!f.values)
-				return at_no_memory(w->at);
-			v = scans_given_value(w, &e->items[i]);
-			/* The server compares an integer literal exactly. */
-			if (v.type == VALUE_NUMBER &&
-			    e->items[i].simple == SQL_NUMBER)
-				v.type = VALUE_INT;
-			f.values[f.n++] = v;
-		}
-		if (f.n > 0)
-			(void)keep_filter(t, f);
-	}
-	return OK;
-}
 
 static const bool *find_indexed(struct work *w)
 {
@@ -241,7 +128,8 @@ int scans_note_table(struct scans *s, struct work *w,
 		.reference = table,
 		.table = table_copy(w->arena, w->target->table),
 		.is_named = is_named,
-		.is_view = has_reason(w->target, CATALOG_WHY_NOT_A_TABLE),
+		.is_view = named_rows_has_reason(w->target,
+						 CATALOG_WHY_NOT_A_TABLE),
 		.is_indexed = find_indexed(w),
 	};
 	equalities_add_joins(e, table);
@@ -251,7 +139,7 @@ int scans_note_table(struct scans *s, struct work *w,
 		return OK;
 	t->n_joins = e->n_joins;
 	memcpy(t->joins, e->joins, sizeof t->joins);
-	return add_constant_filters(t, w, e);
+	return table_scan_filter_by_constants(t, w, e);
 }
 
 /* ---- joins ---- */
@@ -389,8 +277,8 @@ static int add_join_filter(struct work *w, struct scanned_table *t,
 
 	if (f.column == t->table->n_columns ||
 	    theirs == source->table->n_columns ||
-	    !row_marks_cover(&t->table->columns[f.column]) ||
-	    !row_marks_cover(&source->table->columns[theirs]) ||
+	    !row_marks_cover(w->at->dialect, &t->table->columns[f.column]) ||
+	    !row_marks_cover(w->at->dialect, &source->table->columns[theirs]) ||
 	    t->table->columns[f.column].class !=
 		    source->table->columns[theirs].class)
 		return OK;
@@ -406,7 +294,8 @@ static int add_join_filter(struct work *w, struct scanned_table *t,
 	if (rc == OK && !f.values && view != SOURCE_UNSEEN)
 		rc = read_joined_values(w, source, theirs,
 					view == SOURCE_LOCKED, &f);
-	t->has_source = rc == OK && view != SOURCE_UNSEEN && keep_filter(t, f);
+	t->has_source = rc == OK && view != SOURCE_UNSEEN &&
+			table_scan_keep_filter(t, f);
 	source->is_source |= t->has_source;
 	return rc;
 }
@@ -456,42 +345,6 @@ static int follow_joins(struct scans *s, struct work *w)
 
 /* ---- the scans ---- */
 
-/* One scan for the branches whose values meet the filters, and one for those whose are not known. */
-static int add_filtered(struct lock_keys *keys, const struct scanned_table *t)
-{
-	uint64_t unknown[SHAPE_BITS + 2];
-	struct table_marks table;
-	struct buf groups;
-	int rc = scan_keys_find_table(keys, t->table->schema, t->table->name,
-				      &table);
-
-	buf_init(&groups, &keys->arena->as_mem);
-	for (size_t i = 0; rc == OK && i < t->n_filters; i++) {
-		const struct column_filter *f = &t->filters[i];
-		const struct column *c = &t->table->columns[f->column];
-		const uint64_t column = mark_of_column(table.own, c->name);
-
-		if (f->n == 0) /* the join has no row on its other side */
-			return OK;
-		buf_put_u32(&groups, (uint32_t)((f->n + 1) * sizeof column));
-		buf_put_u64(&groups, column);
-		for (size_t k = 0; k < f->n; k++) {
-			uint64_t mark = column;
-
-			(void)row_marks_value(c, column, f->values[k], &mark);
-			buf_put_u64(&groups, mark);
-		}
-	}
-	if (rc == OK)
-		rc = scan_keys_add_groups(keys, &groups);
-	if (rc != OK)
-		return rc;
-	row_marks_shape(table.own, t->table, true, unknown);
-	unknown[SHAPE_BITS] = mark_about_table(table.own, MARK_UNDESCRIBED);
-	unknown[SHAPE_BITS + 1] = table.seata;
-	return scan_keys_add_any(keys, unknown, ARRAY_LEN(unknown));
-}
-
 int scans_add_noted(struct scans *s, struct work *w, bool only_joins)
 {
 	int rc = follow_joins(s, w);
@@ -509,10 +362,7 @@ int scans_add_noted(struct scans *s, struct work *w, bool only_joins)
 		}
 		s->is_any = true;
 		s->is_wide |= t->n_filters == 0;
-		if ((t->n_filters > 0
-			     ? add_filtered(s->keys, t)
-			     : scan_keys_add_table(s->keys, table->schema,
-						   table->name)) != OK)
+		if (table_scan_add(s->keys, t) != OK)
 			rc = at_no_memory(w->at);
 	}
 	return rc;

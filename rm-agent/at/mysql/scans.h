@@ -28,8 +28,7 @@
  * Failures set the connection's error.
  */
 
-#include "rm-agent/at/image/work.h"
-#include "rm-agent/at/text/equalities.h"
+#include "rm-agent/at/read/table_scan.h"
 
 /* The tables of one statement. */
 struct scans {
@@ -55,16 +54,10 @@ MUST_CHECK int scans_add_noted(struct scans *s, struct work *w,
 /* Whether a read needs scans_add_noted() also before it runs. */
 bool scans_need_early_joins(const struct work *w);
 
-/* Whether the statement calls a function that may read tables. */
-bool scans_has_reading_call(const struct treaty_at *at,
-			    const struct sql_statement *st);
 /* Whether a write's target has a trigger that may read tables. */
 bool scans_has_reading_trigger(const struct target *target);
 MUST_CHECK int scans_add_calls(struct scans *s, struct work *w);
 MUST_CHECK int scans_add_triggers(struct scans *s, struct work *w,
 				  const struct table *table);
-
-/* The value of an equality. Without work.run, parameters are NULL. */
-struct value scans_given_value(const struct work *w, const struct equality *e);
 
 #endif

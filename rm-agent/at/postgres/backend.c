@@ -5,6 +5,27 @@
 #include "rm-agent/at/postgres/orphans.h"
 #include "rm-agent/at/postgres/prepared.h"
 #include "rm-agent/at/protect/protect.h"
+#include "rm-agent/at/read/read_keys.h"
+
+static void note_if_idle(struct treaty_at *at)
+{
+	if (db_state(at->db) == DB_IDLE && !local_is_open(at))
+		wait_keys_note_no_snapshot(at);
+}
+
+static void note_event(struct treaty_at *at, enum backend_note note)
+{
+	if (note == NOTE_BEGINNING)
+		note_if_idle(at);
+	wait_keys_note(at, note);
+	audit_note(at, note);
+}
+
+static void note_passed(struct treaty_at *at, struct bytes sql)
+{
+	(void)sql;
+	note_if_idle(at);
+}
 
 /* The server is asked for its settings only before a write. A query here would take
  * the transaction's snapshot, after which SET TRANSACTION fails. */
@@ -13,6 +34,7 @@ static int refresh_session(struct treaty_at *at, struct bytes sql)
 	bool *const backslashes = &at->scripts.options.backslash_strings;
 
 	(void)sql;
+	note_if_idle(at);
 	if (!at_needs_refresh(at))
 		return OK;
 	at_forget(at, at->stale || *backslashes ==
@@ -43,14 +65,44 @@ static int note_outside(struct treaty_at *at, const struct sql_script *script,
 	return audit_leave(at, script);
 }
 
-static int run_as_is(struct work *w)
+static int admit_text(struct treaty_at *at, const struct sql_script *script,
+		      struct treaty_tx *tx)
+{
+	(void)tx;
+	return wait_keys_admit(at, script);
+}
+
+/* A failed transaction, or one in the middle of a COPY, cannot tell its level. */
+static int keeps_snapshot(struct work *w, bool *keeps)
+{
+	const struct db_stmt stmt = { .sql = BYTES(
+					      "SHOW transaction_isolation") };
+	struct db_result r;
+	int rc;
+
+	*keeps = local_is_open(w->at);
+	if (!*keeps || db_state(w->at->db) != DB_IN_TX)
+		return OK;
+	rc = db_exec(w->at->db, &stmt, &w->at->call_arena, &r);
+	*keeps = rc != OK ||
+		 !bytes_has_prefix(db_value(&r, 0, 0).data, BYTES("read "));
+	return at_db_code(w->at, rc, "reading the isolation level");
+}
+
+static int run_unchanged(struct work *w)
 {
 	if (w->tx && audit_covers(w->at, w->script))
 		return audit_run_read(w->at, w->run, w->script);
 	return at_run_plain(w->at, w->run, "running the statement");
 }
 
-static int run_locking_read(struct work *w)
+static int run_as_is(struct work *w)
+{
+	return w->at->names_keys ? wait_keys_read(w, run_unchanged)
+				 : run_unchanged(w);
+}
+
+static int run_audited_lock(struct work *w)
 {
 	struct audit *a = audit_of(w->at);
 	const bool locks = w->st->n_locks > 0;
@@ -61,6 +113,20 @@ static int run_locking_read(struct work *w)
 	/* The planner may drop a subquery together with its locking clause. */
 	a->commands += rc == OK && a->started && locks;
 	return rc;
+}
+
+static int run_locking_read(struct work *w)
+{
+	return w->at->names_keys ? wait_keys_read(w, run_audited_lock)
+				 : run_audited_lock(w);
+}
+
+static int check_rows_read(struct work *w, uint64_t began_us,
+			   struct agent_conflict *conflict)
+{
+	const int rc = duplicate_check(w, began_us, conflict);
+
+	return rc == OK ? wait_keys_check_write(w, began_us, conflict) : rc;
 }
 
 static bool executes(const struct at_run *run, const struct sql_statement *st)
@@ -101,10 +167,12 @@ static bool lifts_string(const struct column *c, struct bytes text)
 const struct backend postgres_backend = {
 	.state_size = sizeof(struct postgres_state),
 	.refresh = refresh_session,
-	.note = audit_note,
+	.note = note_event,
 	.watches = watches,
+	.passed_by = note_passed,
 	.note_bypass = note_bypass,
 	.before_calls = note_outside,
+	.after_calls = admit_text,
 	.run_as_is = run_as_is,
 	.run_locking_read = run_locking_read,
 	.executes = executes,
@@ -112,7 +180,9 @@ const struct backend postgres_backend = {
 	.write_in_one_trip = one_trip_write,
 	.after_write = confirm_write,
 	.before_statement = note_target,
-	.check_named_keys = duplicate_check,
+	.check_named_keys = check_rows_read,
+	.collect_reads = read_keys_collect,
+	.keeps_snapshot = keeps_snapshot,
 	.before_run = prepare_run,
 	.before_locking = audit_start_work,
 	.line_up = audit_line_up,

@@ -6,7 +6,7 @@
  *
  * The error names the index and the values. The application's transaction has failed, so a
  * connection of phase two finds their row, and its key is checked as a plain read's would be
- * (mysql/wait_keys.h). If the error shows no values, as under row-level security, the write waits
+ * (read/wait_keys.h). If the error shows no values, as under row-level security, the write waits
  * for all holders of a lock in the database.
  */
 

@@ -231,6 +231,10 @@ int one_trip_write(struct work *w, struct agent_conflict *conflict)
 	    st->returning.len || !w->run->shape.takes_ahead ||
 	    !at->link.began(w->tx) || !connection_fits(at) || !table_fits(w))
 		return E_AGAIN;
+	/* Its other reads could not be checked before the COMMIT. */
+	if (at->wait_keys &&
+	    (st->n_reads > 0 || at->trust.reads != FUNCTION_READS_NOTHING))
+		return E_AGAIN;
 	row = named_row(w);
 	image_init(&w->before, w->arena, w->target->table);
 	if (!row || local_enter(at, w->tx) != OK ||

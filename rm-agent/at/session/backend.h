@@ -18,6 +18,7 @@ struct savepoint;
 struct selection;
 struct sql_script;
 struct sql_statement;
+struct statement_check;
 struct treaty_tx;
 struct work;
 
@@ -110,10 +111,21 @@ struct backend {
 	int (*before_statement)(struct work *w, struct server_counts *before);
 	int (*after_statement)(struct work *w,
 			       const struct server_counts *before);
-	/* After a write has succeeded or broken a constraint; see mysql/wait_keys.h and
+	/* After a write has succeeded or broken a constraint; see read/wait_keys.h and
 	 * postgres/duplicate.h. */
 	int (*check_named_keys)(struct work *w, uint64_t began_us,
 				struct agent_conflict *conflict);
+	/* Before a read runs: keeps in *check what collect_reads() could not find afterwards. */
+	int (*collect_early_reads)(const struct work *w,
+				   struct statement_check *check);
+	/* Required. Puts the lock keys and scans of a statement that has run into at->local.keys. There
+	 * are none if it has one table, and names no more rows than the `n_locked` that have a check of
+	 * their own. */
+	int (*collect_reads)(const struct work *w, uint64_t n_locked,
+			     struct statement_check *check);
+	/* Required. Whether the read that has just run saw a snapshot which a second run would see
+	 * too. May run a query. */
+	int (*keeps_snapshot)(struct work *w, bool *keeps);
 	/* May change the form of write/selection.h, before and after the image query. */
 	int (*plan_selection)(struct work *w, struct selection *s);
 	int (*judge_selection)(struct work *w, struct selection *s, int rc);

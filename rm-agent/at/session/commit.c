@@ -154,7 +154,8 @@ static int enlist(struct treaty_at *at, struct treaty_tx *tx, uint64_t wait_ms,
 	buf_init(&labels, &at->local.arena.as_mem);
 	key_labels_encode(&at->local.labels, k.keys, k.n, &labels);
 	buf_init(&marks, &at->local.arena.as_mem);
-	if (rc == OK && at->dialect == DIALECT_MYSQL && !at->link.seata)
+	/* Before postgres/one_trip.h has begun its transaction, the images have only keys. */
+	if (rc == OK && !at->link.seata && db_state(at->db) != DB_IDLE)
 		row_marks_put(&marks, &k, &at->local.record);
 	if (rc == OK && (buf_error(&sql) != OK || buf_error(&labels) != OK ||
 			 buf_error(&marks) != OK))

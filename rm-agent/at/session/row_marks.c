@@ -15,7 +15,7 @@ void row_marks_shape(uint64_t table, const struct table *t, bool are_others,
 	uint64_t shape = 0;
 
 	for (size_t c = 0; c < t->n_columns; c++)
-		if (row_marks_cover(&t->columns[c]))
+		if (row_marks_cover(t->dialect, &t->columns[c]))
 			shape += hash_bytes(t->columns[c].class,
 					    t->columns[c].name);
 	for (unsigned bit = 0; bit < SHAPE_BITS; bit++)
@@ -25,10 +25,15 @@ void row_marks_shape(uint64_t table, const struct table *t, bool are_others,
 				(unsigned)((shape >> bit & 1) ^ are_others));
 }
 
-bool row_marks_cover(const struct column *c)
+bool row_marks_cover(enum dialect dialect, const struct column *c)
 {
 	if (c->generated)
 		return false;
+	if (dialect == DIALECT_SQLITE)
+		return true;
+	if (dialect == DIALECT_POSTGRES)
+		return c->class == VALUE_INT || c->class == VALUE_TEXT ||
+		       bytes_equal(c->type, BYTES("uuid"));
 	if (c->class == VALUE_INT) /* 27 equals the year 2027 */
 		return !bytes_starts(c->type, "year");
 	if (c->class == VALUE_BYTES)
@@ -76,8 +81,18 @@ static bool fold_string(struct bytes text, uint8_t folded[MARKED_LEN_MAX],
 	return true;
 }
 
-bool row_marks_value(const struct column *c, uint64_t column, struct value v,
-		     uint64_t *out)
+/* SQLite's affinities make a text equal to the number that it spells. */
+static bool may_be_number(struct bytes text)
+{
+	for (size_t i = 0; i < text.len; i++)
+		if (!ascii_is_digit(text.data[i]) &&
+		    !strchr("+-.eE \t\n\v\f\r", text.data[i]))
+			return false;
+	return true;
+}
+
+bool row_marks_value(enum dialect dialect, const struct column *c,
+		     uint64_t column, struct value v, uint64_t *out)
 {
 	const bool is_string = v.type == VALUE_TEXT || v.type == VALUE_BYTES;
 	uint8_t folded[MARKED_LEN_MAX];
@@ -86,8 +101,12 @@ bool row_marks_value(const struct column *c, uint64_t column, struct value v,
 
 	if (v.type == VALUE_NULL)
 		return false;
-	if (c->class == VALUE_INT) {
+	if (dialect == DIALECT_SQLITE ? !is_string || may_be_number(v.data)
+				      : c->class == VALUE_INT) {
 		has_mark = fold_integer(v, &text);
+	} else if (dialect != DIALECT_MYSQL) {
+		has_mark = (is_string || v.type == VALUE_OTHER) &&
+			   fold_string(v.data, folded, &text);
 	} else if (c->class == VALUE_TEXT) {
 		has_mark = is_string && fold_string(v.data, folded, &text);
 	} else { /* a text reaches the server in the session's character set */
@@ -121,10 +140,12 @@ static void put_column_marks(struct buf *out, uint64_t table,
 
 		if (v.type == VALUE_NULL) /* it equals nothing */
 			continue;
-		(void)row_marks_value(
-			c, column,
-			c->class == VALUE_TEXT ? mysql_text_plain(v) : v,
-			&mark);
+		(void)row_marks_value(t->dialect, c, column,
+				      t->dialect == DIALECT_MYSQL &&
+						      c->class == VALUE_TEXT
+					      ? mysql_text_plain(v)
+					      : v,
+				      &mark);
 		if (mark != last)
 			buf_put_u64(out, mark);
 		last = mark;
@@ -157,7 +178,7 @@ void row_marks_put(struct buf *out, const struct lock_keys *k,
 		}
 		last = t;
 		for (size_t c = 0; c < t->n_columns && out->len <= len_max; c++)
-			if (row_marks_cover(&t->columns[c]))
+			if (row_marks_cover(t->dialect, &t->columns[c]))
 				put_column_marks(out, table.own, t, c, item);
 		rc = out->len > len_max ? E_LIMIT : rc;
 	}

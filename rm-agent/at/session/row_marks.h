@@ -2,7 +2,7 @@
 #define RM_AGENT_AT_SESSION_ROW_MARKS_H
 
 /*
- * The marks (base/wire/marks.h) of the rows that a branch has changed on MySQL, and of the values that
+ * The marks (base/wire/marks.h) of the rows that a branch has changed, and of the values that
  * a reader compares a column with. Two values that the server may take for equal get the same
  * mark, or one of them gets none.
  */
@@ -19,10 +19,10 @@ void row_marks_shape(uint64_t table, const struct table *t, bool are_others,
 		     uint64_t out[SHAPE_BITS]);
 
 /* Whether writers mark the column's values: integers, strings and byte strings. */
-bool row_marks_cover(const struct column *c);
+bool row_marks_cover(enum dialect dialect, const struct column *c);
 /* `column` is from mark_of_column(). False if the value has no mark. */
-bool row_marks_value(const struct column *c, uint64_t column, struct value v,
-		     uint64_t *out);
+bool row_marks_value(enum dialect dialect, const struct column *c,
+		     uint64_t column, struct value v, uint64_t *out);
 
 /* Appends the marks of all images, or none if there are too many. `k` is from local_lock_keys(). */
 void row_marks_put(struct buf *out, const struct lock_keys *k,

@@ -563,6 +563,24 @@ bool trust_lets_write(const struct trust *t, const struct sql_call *call)
 	       is_trusted(t, TRUSTED_FUNCTION, schema, name);
 }
 
+bool trust_call_may_read(const struct treaty_at *at,
+			 const struct sql_call *call)
+{
+	return at->trust.reads != FUNCTION_READS_NOTHING ||
+	       (at->dialect == DIALECT_MYSQL &&
+		trust_has_function(&at->trust, call->schema.text,
+				   call->name.text));
+}
+
+bool trust_calls_reader(const struct treaty_at *at,
+			const struct sql_statement *st)
+{
+	for (size_t i = 0; i < st->n_calls; i++)
+		if (trust_call_may_read(at, &st->calls[i]))
+			return true;
+	return false;
+}
+
 /* ---- tables ---- */
 
 bool trust_waives(const struct trust *t, const struct catalog_table *table,

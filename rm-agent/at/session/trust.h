@@ -29,7 +29,7 @@ struct trust {
 	const struct mem *mem;
 	bool calls_stored; /* MySQL: the present text calls a stored function */
 	bool reads_view;   /* MySQL: it reads a view */
-	enum function_reads reads; /* MySQL: of the functions that it calls */
+	enum function_reads reads; /* see function_search.reads */
 	char locker
 		[130]; /* a function or view of it that takes a lock; else empty */
 	bool *used; /* optional: set whenever a lookup finds a trusted name */
@@ -88,5 +88,11 @@ bool trust_doubts_settings(struct treaty_at *at);
 
 /* Whether a call that trust_check_calls() has accepted may write. */
 bool trust_lets_write(const struct trust *t, const struct sql_call *call);
+/* Whether such a call may read tables. A trusted one counts only on MySQL, where its tables are
+ * looked up; elsewhere it would wait for the whole database. */
+bool trust_call_may_read(const struct treaty_at *at,
+			 const struct sql_call *call);
+bool trust_calls_reader(const struct treaty_at *at,
+			const struct sql_statement *st);
 
 #endif

@@ -403,10 +403,35 @@ static const char *command_tag(struct pq_call *call)
 	return PQcmdStatus(CONTAINER_OF(call, struct call, call)->result);
 }
 
+/* Discards the unread results of an asynchronous call, as PQexec() does. */
+static void discard_results(PGconn *conn)
+{
+	bool more = PQpipelineStatus(conn) == PQ_PIPELINE_OFF;
+
+	while (more && PQtransactionStatus(conn) == PQTRANS_ACTIVE) {
+		PGresult *r = PQgetResult(conn);
+		const ExecStatusType status = PQresultStatus(r);
+		char *row;
+
+		while (status == PGRES_COPY_OUT &&
+		       PQgetCopyData(conn, &row, 0) > 0)
+			PQfreemem(row);
+		if (status == PGRES_COPY_IN)
+			more = PQputCopyEnd(conn,
+					    "COPY terminated by new PQexec") >
+			       0;
+		else
+			more = r && status != PGRES_COPY_BOTH;
+		PQclear(r);
+	}
+}
+
 static void drop(struct at_run *run)
 {
 	struct call *c = CONTAINER_OF(run, struct call, call.run);
 
+	if (PQresultStatus(c->result) == PGRES_COPY_OUT)
+		discard_results(c->conn);
 	PQclear(c->result);
 	c->result = NULL;
 }
@@ -517,29 +542,6 @@ static PGresult *error_result(struct treaty_at *at)
 	if (db_state(at->db) == DB_FAILED)
 		local_recover(at); /* the database knows by itself */
 	return r;
-}
-
-/* Discards the unread results of an asynchronous call, as PQexec() does. */
-static void discard_results(PGconn *conn)
-{
-	bool more = PQpipelineStatus(conn) == PQ_PIPELINE_OFF;
-
-	while (more && PQtransactionStatus(conn) == PQTRANS_ACTIVE) {
-		PGresult *r = PQgetResult(conn);
-		const ExecStatusType status = PQresultStatus(r);
-		char *row;
-
-		while (status == PGRES_COPY_OUT &&
-		       PQgetCopyData(conn, &row, 0) > 0)
-			PQfreemem(row);
-		if (status == PGRES_COPY_IN)
-			more = PQputCopyEnd(conn,
-					    "COPY terminated by new PQexec") >
-			       0;
-		else
-			more = r && status != PGRES_COPY_BOTH;
-		PQclear(r);
-	}
 }
 
 static PGresult *exec(struct call *c, struct prepared *p, const char *sql)

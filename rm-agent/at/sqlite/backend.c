@@ -6,11 +6,13 @@
 
 #include "rm-agent/at/dispatch/engine.h"
 #include "rm-agent/at/protect/protect.h"
+#include "rm-agent/at/read/read_keys.h"
 
 #include <sqlite3.h>
 
 struct sqlite_state {
 	bool has_write_lock; /* in the application's transaction */
+	bool had_snapshot;   /* before the present text */
 };
 
 static bool *write_lock_of(const struct treaty_at *at)
@@ -20,9 +22,29 @@ static bool *write_lock_of(const struct treaty_at *at)
 
 /* ---- the session ---- */
 
+/* A statement that is still being stepped keeps a snapshot too. A writer sees the latest rows. */
+static void note_snapshot(struct treaty_at *at)
+{
+	struct sqlite_state *state = at->backend_state;
+
+	state->had_snapshot =
+		sqlite3_txn_state(db_sqlite(at->db), "main") == SQLITE_TXN_READ;
+	if (!state->had_snapshot)
+		wait_keys_note_no_snapshot(at);
+}
+
+static int keeps_snapshot(struct work *w, bool *keeps)
+{
+	const struct sqlite_state *state = w->at->backend_state;
+
+	*keeps = state->had_snapshot || local_is_open(w->at);
+	return OK;
+}
+
 static int refresh_session(struct treaty_at *at, struct bytes sql)
 {
 	(void)sql;
+	note_snapshot(at);
 	if (at_needs_refresh(at))
 		at_forget(at, true);
 	return OK;
@@ -31,6 +53,7 @@ static int refresh_session(struct treaty_at *at, struct bytes sql)
 static void note_event(struct treaty_at *at, enum backend_note note)
 {
 	*write_lock_of(at) &= note != NOTE_TRANSACTION_ENDED;
+	wait_keys_note(at, note);
 }
 
 static void note_begun(struct treaty_at *at, struct bytes sql)
@@ -40,6 +63,7 @@ static void note_begun(struct treaty_at *at, struct bytes sql)
 
 static void note_passed(struct treaty_at *at, struct bytes sql)
 {
+	note_snapshot(at);
 	(void)changes_expect(at, sql);
 }
 
@@ -53,9 +77,16 @@ static int hide_changes(struct treaty_at *at, struct at_run *run,
 	return body(at, run);
 }
 
+static int admit_text(struct treaty_at *at, const struct sql_script *script,
+		      struct treaty_tx *tx)
+{
+	(void)tx;
+	return wait_keys_admit(at, script);
+}
+
 /* In autocommit, SQLite commits a function's write at once. And reading a
  * virtual table may flush what was written to it before. */
-static int run_as_is(struct work *w)
+static int run_unchanged(struct work *w)
 {
 	struct treaty_at *at = w->at;
 
@@ -64,6 +95,12 @@ static int run_as_is(struct work *w)
 	    w->st->kind == SQL_READ && w->st->n_calls > 0)
 		return at_run_tallied(w);
 	return at_run_plain(at, w->run, "running the statement");
+}
+
+static int run_as_is(struct work *w)
+{
+	return w->at->names_keys ? wait_keys_read(w, run_unchanged)
+				 : run_unchanged(w);
 }
 
 /* ---- before a write ---- */
@@ -307,11 +344,15 @@ const struct backend sqlite_backend = {
 	.note = note_event,
 	.passed_by = note_passed,
 	.around_text = hide_changes,
+	.after_calls = admit_text,
 	.run_as_is = run_as_is,
 	.run_locking_read = protect_read,
 	.before_write = prepare_write,
 	.after_write = check_hidden_columns,
 	.before_statement = take_count,
 	.after_statement = check_count,
+	.check_named_keys = wait_keys_check_write,
+	.collect_reads = read_keys_collect,
+	.keeps_snapshot = keeps_snapshot,
 	.begun = note_begun,
 };

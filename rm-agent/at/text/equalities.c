@@ -11,7 +11,8 @@ void equalities_init(struct equalities *e, const struct sql_statement *st,
 	*e = (struct equalities){ .st = st,
 				  .options = options,
 				  .arena = arena };
-	e->error = scan_init(&e->scan, options, st->script->text);
+	e->error = scan_init_as(&e->scan, st->script->dialect, options,
+				st->script->text);
 	e->scan.t = e->scan.all.items;
 	if (e->error == OK)
 		e->scan.n =
@@ -34,6 +35,12 @@ static struct bytes text_at(const struct equalities *e, size_t i)
 			       e->scan.t[i].len };
 }
 
+static const char *spelled(const struct equalities *e, const char *mysql,
+			   const char *others)
+{
+	return e->st->script->dialect == SQL_MYSQL ? mysql : others;
+}
+
 /* Behind a dot, a keyword is a name. */
 static bool is_word_at(const struct equalities *e, size_t i, const char *list)
 {
@@ -46,8 +53,10 @@ static size_t skip_group(const struct equalities *e, size_t i)
 	size_t depth = 0;
 
 	do {
-		depth += kind_at(e, i) == T_LEFT;
-		depth -= kind_at(e, i) == T_RIGHT && depth > 0;
+		const enum token_kind kind = kind_at(e, i);
+
+		depth += kind == T_LEFT || kind == T_OPEN;
+		depth -= (kind == T_RIGHT || kind == T_CLOSE) && depth > 0;
 	} while (++i < e->scan.n && depth > 0);
 	return i;
 }
@@ -96,14 +105,45 @@ static size_t find_param(const struct sql_statement *st, size_t at)
 	return low;
 }
 
+/* PostgreSQL: narrows the range to the operand of a cast that keeps a key's value. */
+static void skip_cast(const struct equalities *e, size_t *from, size_t *to)
+{
+	size_t first = *from, end = *to, sign, type;
+
+	if (e->st->script->dialect != SQL_POSTGRES)
+		return;
+	if (is_word_at(e, first, "CAST") && is_bracketed(e, first + 1, end)) {
+		first += 2;
+		sign = find_outermost(e, first, --end, "AS");
+	} else {
+		sign = find_outermost(e, first, end, "::");
+	}
+	if (kind_at(e, end - 2) == T_OPEN && kind_at(e, end - 1) == T_CLOSE)
+		end -= 2;
+	type = sign + 1;
+	if (is_word_at(e, type, "pg_catalog") && kind_at(e, type + 1) == T_DOT)
+		type += 2;
+	if (end == type + 1
+		    ? scan_is(&e->scan, type,
+			      "smallint int integer bigint int2 int4 int8 text varchar \"varchar\" uuid")
+		    : end == type + 2 && is_word_at(e, type, "character") &&
+			      is_word_at(e, type + 1, "varying")) {
+		*from = first;
+		*to = sign;
+	}
+}
+
 static bool read_constant(struct equalities *e, size_t from, size_t to,
 			  struct equality *out)
 {
-	const bool prefixed = to == from + 2;
-	const enum token_kind kind = kind_at(e, to - 1);
+	enum token_kind kind;
 	struct bytes text;
 	struct buf number;
+	bool prefixed;
 
+	skip_cast(e, &from, &to);
+	prefixed = to == from + 2;
+	kind = kind_at(e, to - 1);
 	if (is_bracketed(e, from, to))
 		return read_constant(e, from + 1, to - 1, out);
 	if (to != from + 1 && !prefixed)
@@ -126,12 +166,13 @@ static bool read_constant(struct equalities *e, size_t from, size_t to,
 	switch (kind) {
 	case T_STRING:
 		out->simple = SQL_STRING;
-		return is_decoded(e,
-				  literal_string(e->arena, SQL_MYSQL,
-						 e->options, text, &out->text));
+		return is_decoded(
+			e, literal_string(e->arena, e->st->script->dialect,
+					  e->options, text, &out->text));
 	case T_BYTES:
 		out->simple = SQL_BYTES;
-		return is_decoded(e, literal_bytes(e->arena, SQL_MYSQL, text,
+		return is_decoded(e, literal_bytes(e->arena,
+						   e->st->script->dialect, text,
 						   &out->text));
 	case T_PARAM:
 		out->simple = SQL_PARAM;
@@ -158,8 +199,8 @@ static bool read_name_at(struct equalities *e, size_t i, struct bytes *out)
 	const enum token_kind kind = kind_at(e, i);
 
 	return (kind == T_WORD || kind == T_NAME) &&
-	       is_decoded(e, literal_name(e->arena, SQL_MYSQL, text_at(e, i),
-					  kind == T_NAME, out));
+	       is_decoded(e, literal_name(e->arena, e->st->script->dialect,
+					  text_at(e, i), kind == T_NAME, out));
 }
 
 /* Whether the range is a column that may belong to the table. */
@@ -174,10 +215,10 @@ static bool read_own_column(struct equalities *e, size_t from, size_t to,
 		if (kind_at(e, i) != T_DOT)
 			return false;
 	return read_name_at(e, to - 1, out) &&
-	       (to == from + 1
-			? !e->needs_qualifier
-			: (read_name_at(e, to - 3, &qualifier) &&
-			   sql_same_name(SQL_MYSQL, qualifier, e->table)));
+	       (to == from + 1 ? !e->needs_qualifier
+			       : (read_name_at(e, to - 3, &qualifier) &&
+				  sql_same_name(e->st->script->dialect,
+						qualifier, e->table)));
 }
 
 /* ---- the other side of a join ---- */
@@ -187,7 +228,7 @@ static bool is_name_at(struct equalities *e, size_t i, struct bytes wanted)
 	struct bytes name;
 
 	return read_name_at(e, i, &name) &&
-	       sql_same_name(SQL_MYSQL, name, wanted);
+	       sql_same_name(e->st->script->dialect, name, wanted);
 }
 
 static struct bytes qualifier_of(const struct sql_table *t)
@@ -259,7 +300,8 @@ static bool find_other_column(struct equalities *e, struct bytes qualifier,
 		const struct sql_table *t =
 			i < st->n_reads ? &st->reads[i] : &st->target;
 
-		if (sql_same_name(SQL_MYSQL, qualifier, qualifier_of(t))) {
+		if (sql_same_name(e->st->script->dialect, qualifier,
+				  qualifier_of(t))) {
 			j->other_table = t;
 			n++;
 		}
@@ -338,18 +380,48 @@ static bool add_pair(struct equalities *e, size_t column, size_t column_end,
 	return true;
 }
 
+static void add_list(struct equalities *e, size_t column, size_t column_end,
+		     size_t from, size_t to)
+{
+	const size_t first = e->n;
+	bool is_whole = true;
+
+	for (size_t comma; from < to; from = comma + 1) {
+		comma = find_outermost(e, from, to, ",");
+		is_whole &= add_pair(e, column, column_end, from, comma, 0);
+	}
+	for (size_t i = first; i < e->n; i++)
+		e->items[i].is_partial = !is_whole;
+}
+
+/* PostgreSQL: the operand of = ANY. */
+static void add_array(struct equalities *e, size_t column, size_t column_end,
+		      size_t from, size_t to)
+{
+	if (is_word_at(e, from, "ARRAY") && kind_at(e, from + 1) == T_OPEN &&
+	    skip_group(e, from + 1) == to)
+		add_list(e, column, column_end, from + 2, to - 1);
+	else if (add_pair(e, column, column_end, from, to, 0))
+		e->items[e->n - 1].is_array = true;
+}
+
 static void add_conditions(struct equalities *e, size_t from, size_t to)
 {
-	if (find_outermost(e, from, to, "OR XOR ||") < to)
+	if (find_outermost(e, from, to, spelled(e, "OR XOR ||", "OR")) < to)
 		return;
 	for (size_t end; from < to; from = end + 1) {
 		struct bytes column;
 		size_t sign;
 
-		end = find_outermost(e, from, to, "AND &&");
-		sign = find_outermost(e, from, end, "= <=> IN");
+		end = find_outermost(e, from, to, spelled(e, "AND &&", "AND"));
+		sign = find_outermost(e, from, end,
+				      spelled(e, "= <=> IN", "= == IN"));
 		if (is_bracketed(e, from, end)) {
 			add_conditions(e, from + 1, end - 1);
+		} else if (is_word_at(e, sign + 1, "ANY") &&
+			   is_word_at(e, sign, "=") &&
+			   is_bracketed(e, sign + 2, end)) {
+			add_array(e, from, sign, sign + 3, end - 1);
 		} else if (sign < end && !is_word_at(e, sign, "IN")) {
 			(void)add_pair(e, from, sign, sign + 1, end, 0);
 			(void)add_pair(e, sign + 1, end, from, sign, 0);
@@ -360,17 +432,7 @@ static void add_conditions(struct equalities *e, size_t from, size_t to)
 			if (read_own_column(e, sign + 1, end, &column))
 				add_join(e, column, from, sign);
 		} else if (is_bracketed(e, sign + 1, end)) {
-			const size_t first = e->n;
-			bool is_whole = true;
-
-			for (size_t v = sign + 2, comma; v < end - 1;
-			     v = comma + 1) {
-				comma = find_outermost(e, v, end - 1, ",");
-				is_whole &=
-					add_pair(e, from, sign, v, comma, 0);
-			}
-			for (size_t i = first; i < e->n; i++)
-				e->items[i].is_partial = !is_whole;
+			add_list(e, from, sign, sign + 2, end - 1);
 		} else if (kind_at(e, sign + 1) == T_LEFT && sign < end &&
 			   read_own_column(e, from, sign, &column)) {
 			add_join(e, column, sign + 1, end);
@@ -396,6 +458,15 @@ static size_t find_clause_end(const struct equalities *e, size_t where)
 	return end;
 }
 
+/* The statement's .reads end before the list of new names. */
+static bool renames_columns(const struct equalities *e,
+			    const struct sql_table *table)
+{
+	return kind_at(e, tokens_find(&e->scan.all,
+				      table->span.at + table->span.len)) ==
+	       T_LEFT;
+}
+
 void equalities_find(struct equalities *e, const struct sql_table *table)
 {
 	size_t where, end;
@@ -404,9 +475,10 @@ void equalities_find(struct equalities *e, const struct sql_table *table)
 	if (e->error != OK)
 		return;
 	e->table = qualifier_of(table);
-	where = find_outermost(e, tokens_find(&e->scan.all, table->span.at),
-			       e->scan.n, "WHERE SELECT )");
-	if (!is_word_at(e, where, "WHERE"))
+	where = find_outermost(
+		e, tokens_find(&e->scan.all, table->span.at), e->scan.n,
+		spelled(e, "WHERE SELECT )", "WHERE SELECT CONFLICT )"));
+	if (!is_word_at(e, where, "WHERE") || renames_columns(e, table))
 		return;
 	end = find_clause_end(e, where);
 	/* Each value has a token of its own. */
@@ -427,7 +499,7 @@ static size_t add_join_conditions(struct equalities *e, size_t on)
 
 	if (is_word_at(e, end, "JOIN")) {
 		end -= is_word_at(e, end - 1, "OUTER");
-		end -= is_word_at(e, end - 1, "LEFT RIGHT");
+		end -= is_word_at(e, end - 1, "LEFT RIGHT FULL");
 	}
 	items = arena_array(e->arena, e->n + end - on, sizeof *items);
 	if (!items) {
@@ -447,12 +519,12 @@ void equalities_add_joins(struct equalities *e, const struct sql_table *table)
 	size_t i = tokens_find(&e->scan.all, table->span.at + table->span.len);
 	bool is_inner = false;
 
-	if (e->error != OK)
+	if (e->error != OK || renames_columns(e, table))
 		return;
 	/* A RIGHT JOIN keeps each of the table's rows, and a nested join may own the ON. */
 	if (is_word_at(e, start - 1, "JOIN") && is_word_at(e, i, "ON") &&
-	    !is_word_at(e, start - 2, "RIGHT") &&
-	    !is_word_at(e, start - 3, "RIGHT"))
+	    !is_word_at(e, start - 2, "RIGHT FULL") &&
+	    !is_word_at(e, start - 3, "RIGHT FULL"))
 		i = add_join_conditions(e, i);
 	/* Then the later inner joins of its FROM clause. */
 	e->needs_qualifier = true;
@@ -463,10 +535,10 @@ void equalities_add_joins(struct equalities *e, const struct sql_table *table)
 			break;
 		if (is_inner && is_word_at(e, i, "ON"))
 			(void)add_join_conditions(e, i);
-		is_inner =
-			is_word_at(e, i, "JOIN") &&
-			!is_word_at(e, i - 1, "LEFT RIGHT OUTER NATURAL FOR") &&
-			!is_word_at(e, i - 2, "NATURAL");
+		is_inner = is_word_at(e, i, "JOIN") &&
+			   !is_word_at(e, i - 1,
+				       "LEFT RIGHT FULL OUTER NATURAL FOR") &&
+			   !is_word_at(e, i - 2, "NATURAL");
 	}
 	e->needs_qualifier = false;
 }

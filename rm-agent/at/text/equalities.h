@@ -2,7 +2,7 @@
 #define RM_AGENT_AT_TEXT_EQUALITIES_H
 
 /*
- * Finds the values with which a MySQL statement compares a table's columns: by =, <=> or IN,
+ * Finds the values with which a statement compares a table's columns: by =, <=>, IN or = ANY,
  * also as rows, under AND in the WHERE of the table's own query. Unlike sql_statement.equals,
  * it covers subqueries, and literals with an introducer.
  *
@@ -21,6 +21,7 @@ struct equality {
 	bool is_binary; /* SQL_STRING behind _binary */
 	/* The first token of its (a, b) row of values, or 0. Only values of one row go together. */
 	size_t row;
+	bool is_array;   /* PostgreSQL: it is an array of the values */
 	bool is_partial; /* its IN list also has a value that is no constant */
 };
 

@@ -5,12 +5,18 @@
 int scan_init(struct scan *w, const struct sql_options *options,
 	      struct bytes sql)
 {
+	return scan_init_as(w, SQL_MYSQL, options, sql);
+}
+
+int scan_init_as(struct scan *w, enum sql_dialect dialect,
+		 const struct sql_options *options, struct bytes sql)
+{
 	struct sql_options limited = *options;
 	int rc;
 
 	limited.tokens_max = 1000000; /* as for the parser */
 	*w = (struct scan){ .sql = sql };
-	rc = tokens_cut(&w->all, &mem_heap, SQL_MYSQL, &limited, sql);
+	rc = tokens_cut(&w->all, &mem_heap, dialect, &limited, sql);
 	if (rc != OK)
 		w->next = w->all.n;
 	return rc;

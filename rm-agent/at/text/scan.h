@@ -22,6 +22,9 @@ struct scan {
 /* OK, or E_NOMEM and no statements. scan_fini() either way. */
 int scan_init(struct scan *w, const struct sql_options *options,
 	      struct bytes sql);
+/* The same for another dialect than MySQL's. */
+int scan_init_as(struct scan *w, enum sql_dialect dialect,
+		 const struct sql_options *options, struct bytes sql);
 void scan_fini(struct scan *w);
 /* Moves to the next statement. False: there is none. */
 bool scan_next(struct scan *w);

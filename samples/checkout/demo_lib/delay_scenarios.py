@@ -7,8 +7,8 @@ from matrix import check, ending, in_time, scenario, wallet_of
 from stack import ask, until, until_known
 
 
-def place(stack, token, user, ms=700, **more):
-    answer = stack.checkout(token, user=user, item="book", quantity=3,
+def place(stack, token, user, ms=700, item="book", **more):
+    answer = stack.checkout(token, user=user, item=item, quantity=3,
                             pay_within_ms=ms, **more)
     check(ending(answer) == "committed", str(answer))
 

@@ -62,9 +62,10 @@ def waiting_for_a_lock(stack):
 
 
 def waiting_for_its_time(stack):
-    """An order that may be paid for an hour."""
+    """An order that may be paid for an hour. The books are held by the hung
+    checkout, so even their price cannot be read."""
     stack.use("delay")
-    place(stack, "seen-unpaid", "u31", ms=HOUR_MS)
+    place(stack, "seen-unpaid", "u31", ms=HOUR_MS, item="pen")
 
 
 def leave(stack):

@@ -50,7 +50,7 @@ static void check_parser_reads(struct exam *e)
 	if (db_dialect(e->db) == DIALECT_POSTGRES) {
 		doctor_add(
 			d, DOCTOR_CAPTURE, FOUND_PROBLEM,
-			"capture is not in use, so plain reads do not wait%s",
+			"capture is not in use, so some SQL is refused, and many reads wait for whole tables%s",
 			e->route == ROUTE_DIRECT
 				? ", and a package cannot connect directly"
 				: "");

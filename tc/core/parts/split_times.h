@@ -3,7 +3,7 @@
 
 /*
  * Tells a reader whether its snapshot may lie between two branches of a committed transaction,
- * and so hold one row's change without another's. See rm-agent/at/mysql/wait_keys.h.
+ * and so hold one row's change without another's. See rm-agent/at/read/wait_keys.h.
  *
  * A commit notes a key as early if its branch has a successor, and as late if it has a
  * predecessor. Only a reader of an early key and of another, late key can see the difference,

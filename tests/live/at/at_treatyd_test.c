@@ -236,6 +236,232 @@ static void test_a_callees_refused_try_prevents_the_commit(void **state)
 	must(treaty_close(caller), "close");
 }
 
+/* ---- reads beside an undecided transaction, on PostgreSQL and SQLite ---- */
+
+enum { ON_PG = 0, ON_LITE = 2 };
+
+struct holder {
+	struct treaty_at *at;
+	struct treaty_tx *tx;
+	const char *last; /* runs before a commit; NULL: it rolls back */
+	int rc;
+	pthread_t thread;
+};
+
+static void *decide_soon(void *arg)
+{
+	struct holder *h = arg;
+
+	usleep(30000);
+	h->rc = treaty_bind(h->tx);
+	if (h->rc == TREATY_OK && h->last)
+		h->rc = treaty_at_exec(h->at, h->last, NULL, 0, NULL);
+	if (h->rc == TREATY_OK)
+		h->rc = h->last ? treaty_commit(h->tx)
+				: treaty_rollback(h->tx, "declined");
+	(void)treaty_release(h->tx);
+	return NULL;
+}
+
+static void hold_rows(struct treaty *t, struct holder *h)
+{
+	must(treaty_begin(t, "holder", 30000, &h->tx), "begin");
+	exec(h->at, "BEGIN");
+	exec(h->at, "UPDATE loan SET n = n - 30, owner = 'eve' WHERE id = 1");
+	if (!h->last) {
+		exec(h->at, "DELETE FROM loan WHERE id = 3");
+		exec(h->at, "INSERT INTO loan VALUES (4, 'ann', 'd', 7)");
+	}
+	exec(h->at, "COMMIT");
+	(void)treaty_unbind(t);
+}
+
+/* A read's only value or a write's count, in a block that is then rolled back. -1: a conflict. */
+static int64_t answer_in_block(struct treaty *t, struct treaty_at *at,
+			       const char *begin, const char *sql)
+{
+	const struct treaty_value params[] = { treaty_int(1), treaty_int(2) };
+	struct treaty_result *r = NULL;
+	struct treaty_tx *tx;
+	int64_t n = -1;
+	int rc;
+
+	must(treaty_begin(t, "reader", 30000, &tx), "begin");
+	if (begin)
+		exec(at, begin);
+	rc = treaty_at_exec(at, sql, params, strchr(sql, '$') ? 2 : 0, &r);
+	if (rc == TREATY_OK)
+		n = treaty_result_rows(r) ? treaty_result_int(r, 0, 0)
+					  : (int64_t)treaty_result_affected(r);
+	else if (rc != TREATY_E_CONFLICT && rc != TREATY_E_TIMEOUT)
+		must(rc, sql);
+	treaty_result_free(r);
+	if (begin)
+		exec(at, "ROLLBACK");
+	must(treaty_rollback(tx, "done"), "rollback");
+	must(treaty_release(tx), "release");
+	return n;
+}
+
+static void check_reads(struct app *a, struct app *b, int db)
+{
+	/* The answers are those of the rows as they are created. */
+	static const struct {
+		const char *sql;
+		int64_t answer;
+		bool waits, only_pg;
+	} reads[] = {
+		{ "SELECT n FROM loan WHERE id = 1", 100, true, false },
+		{ "SELECT n FROM loan WHERE id = 2", 200, false, false },
+		{ "SELECT n FROM loan WHERE $1 > 0 AND id = $2", 200, false,
+		  false },
+		{ "SELECT n FROM loan WHERE id IN ($1, $2) ORDER BY id", 100,
+		  true, false },
+		{ "SELECT n FROM loan WHERE code = 'b'", 200, false, false },
+		{ "SELECT n FROM loan WHERE code = 'c'", 300, true, false },
+		{ "SELECT sum(n) FROM loan", 600, true, false },
+		{ "SELECT sum(n) FROM loan WHERE owner = 'ann'", 100, true,
+		  false },
+		{ "SELECT sum(n) FROM loan WHERE owner = 'bob'", 200, false,
+		  false },
+		{ "SELECT count(*) FROM loan WHERE id = 2 OR n > 250", 2, true,
+		  false },
+		{ "SELECT count(*) FROM acc", 2, false, false },
+		{ "SELECT sum(l.n) FROM acc a JOIN loan l ON l.id = a.id", 300,
+		  true, false },
+		{ "SELECT sum(l.n) FROM acc a FULL JOIN loan l ON l.id = 2 AND a.id = l.id",
+		  600, true, false },
+		{ "SELECT (SELECT max(id) FROM loan) FROM acc WHERE id = 2", 3,
+		  true, false },
+		{ "SELECT total FROM debt", 600, true, false },
+		{ "UPDATE loan SET n = 0 WHERE id = 3", 1, true, false },
+		{ "UPDATE acc SET n = 0 WHERE id = 1 AND n = (SELECT n FROM loan WHERE id = 1)",
+		  1, true, false },
+		{ "DELETE FROM loan WHERE n > 250", 1, true, false },
+		{ "INSERT INTO acc SELECT id + 10, n FROM loan WHERE n >= 100",
+		  3, true, false },
+		{ "INSERT INTO loan VALUES (5, 'joe', 'd', 0)", 1, true,
+		  false },
+		{ "INSERT INTO loan SELECT 2 + 2, 'joe', 'x', 0", 1, true,
+		  false },
+		{ "UPDATE loan SET code = 'd' WHERE id = 2", 1, true, false },
+		{ "SELECT 60 / (n - 70) FROM loan WHERE id = 1", 2, true,
+		  true },
+		{ "SELECT debt_now()", 600, true, true },
+		{ "SELECT sum(n) FROM loan WHERE id = ANY ('{2,3}')", 500, true,
+		  true },
+		{ "SELECT sum(n) FROM loan WHERE id = ANY ('{2,5}'::int[])",
+		  200, false, true },
+		{ "SELECT sum(n) FROM loan WHERE id = ANY (ARRAY[2::bigint, 5])",
+		  200, false, true },
+		{ "SELECT n FROM loan l (n, x, y, id) WHERE id = 100", 1, true,
+		  true },
+		{ "SELECT count(*) FROM (SELECT FROM loan WHERE n > 250 FOR UPDATE) x",
+		  1, true, true },
+		{ "WITH d AS (DELETE FROM loan WHERE id = 3 RETURNING n) SELECT sum(n) FROM d",
+		  300, true, true },
+	};
+	const char *const begins[] = {
+		NULL, "BEGIN",
+		db == ON_PG ? "BEGIN ISOLATION LEVEL REPEATABLE READ"
+			    : "BEGIN IMMEDIATE"
+	};
+	struct holder h = { .at = a->at[db] };
+
+	for (size_t i = 0; i < ARRAY_LEN(reads) * ARRAY_LEN(begins); i++) {
+		const char *begin = begins[i % ARRAY_LEN(begins)];
+		const size_t k = i / ARRAY_LEN(begins);
+		int64_t n;
+
+		if (reads[k].only_pg && db != ON_PG)
+			continue;
+		hold_rows(a->t, &h);
+		if (reads[k].waits)
+			must(pthread_create(&h.thread, NULL, decide_soon, &h),
+			     "thread");
+		n = answer_in_block(b->t, b->at[db], begin, reads[k].sql);
+		if (reads[k].waits)
+			must(pthread_join(h.thread, NULL), "join");
+		else
+			(void)decide_soon(&h);
+		must(h.rc, "the holder's rollback");
+		if (n != reads[k].answer &&
+		    (n != -1 || !begin || !reads[k].waits))
+			fail_msg("%s in %s: %lld", reads[k].sql,
+				 begin ? begin : "autocommit", (long long)n);
+	}
+	h.last = "UPDATE loan SET n = n + 30 WHERE id = 2";
+	for (size_t i = 0; i < ARRAY_LEN(begins); i++) {
+		int64_t n;
+
+		hold_rows(a->t, &h);
+		must(pthread_create(&h.thread, NULL, decide_soon, &h),
+		     "thread");
+		n = answer_in_block(b->t, b->at[db], begins[i],
+				    "SELECT sum(n) FROM loan");
+		must(pthread_join(h.thread, NULL), "join");
+		must(h.rc, "the holder's commit");
+		if (n != 600 && (n != -1 || !begins[i]))
+			fail_msg("a sum between two branches: %lld",
+				 (long long)n);
+	}
+}
+
+/* libpq's connection is busy with the rows while the statement waits. */
+static void check_copy(struct app *a, struct app *b)
+{
+	struct holder h = { .at = a->at[ON_PG] };
+	struct treaty_tx *tx;
+	PGresult *r;
+	char *row;
+
+	hold_rows(a->t, &h);
+	must(pthread_create(&h.thread, NULL, decide_soon, &h), "thread");
+	must(treaty_begin(b->t, "reader", 30000, &tx), "begin");
+	r = treaty_PQexec(b->pg, "COPY (SELECT sum(n) FROM loan) TO STDOUT");
+	assert_int_equal(PQresultStatus(r), PGRES_COPY_OUT);
+	PQclear(r);
+	assert_true(PQgetCopyData(b->pg, &row, 0) > 0);
+	assert_string_equal(row, "600\n");
+	PQfreemem(row);
+	assert_int_equal(PQgetCopyData(b->pg, &row, 0), -1);
+	while ((r = PQgetResult(b->pg)))
+		PQclear(r);
+	must(treaty_commit(tx), "commit");
+	must(treaty_release(tx), "release");
+	must(pthread_join(h.thread, NULL), "join");
+}
+
+static void test_no_read_acts_on_a_change_that_is_undone(void **state)
+{
+	struct treaty *t = open_handle("at-test");
+	struct treaty_tx *outside;
+	struct app a, b;
+
+	(void)state;
+	app_connect(&a, t);
+	app_connect(&b, t);
+	fill(&a);
+	must(treaty_outside(t, &outside), "outside");
+	for (int db = ON_PG; db <= ON_LITE; db += ON_LITE) {
+		exec(a.at[db],
+		     "CREATE TABLE loan (id int NOT NULL PRIMARY KEY, owner varchar(9), code text UNIQUE, n int)");
+		exec(a.at[db],
+		     "INSERT INTO loan VALUES (1, 'ann', 'a', 100), (2, 'bob', 'b', 200), (3, 'cat', 'c', 300)");
+		exec(a.at[db],
+		     "CREATE VIEW debt AS SELECT sum(n) AS total FROM loan");
+	}
+	exec(a.at[ON_PG],
+	     "CREATE FUNCTION debt_now() RETURNS bigint STABLE LANGUAGE sql AS 'SELECT sum(n) FROM loan'");
+	must(treaty_release(outside), "release");
+	check_reads(&a, &b, ON_PG);
+	check_copy(&a, &b);
+	check_reads(&a, &b, ON_LITE);
+	app_leave(&a);
+	app_leave(&b);
+	must(treaty_close(t), "close");
+}
+
 /* ---- an agent that dies ---- */
 
 static void child(int from_parent, int to_parent)
@@ -560,6 +786,7 @@ int main(void)
 			test_an_open_local_transaction_prevents_the_commit),
 		cmocka_unit_test(
 			test_a_callees_refused_try_prevents_the_commit),
+		cmocka_unit_test(test_no_read_acts_on_a_change_that_is_undone),
 		cmocka_unit_test(test_a_connection_outlives_the_handle),
 	};
 

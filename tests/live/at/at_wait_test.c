@@ -670,7 +670,9 @@ static void test_a_read_by_key_waits_if_asked_to(void **state)
 	app_close(&a, 1);
 
 	app_open(&a, PG, 50);
-	assert_int_equal(treaty_at_wait_keys(a.at, true), TREATY_E_UNSUPPORTED);
+	expect(&a, "SELECT n FROM pen WHERE id = 1", "40001");
+	assert_int_equal(treaty_at_wait_keys(a.at, false), TREATY_OK);
+	expect(&a, "SELECT n FROM pen WHERE id = 1", "");
 	app_close(&a, 1);
 }
 

@@ -136,22 +136,22 @@ def a_locked_parent_keeps_new_children_out(db: Database) -> None:
 
 def a_derived_table_locks_the_rows_that_it_returns(db: Database) -> None:
     db.admin.run(
-        "CREATE TABLE sale (id int PRIMARY KEY, state varchar(9), n int)",
-        "CREATE TABLE part (id int PRIMARY KEY, sale int, n int)",
-        "CREATE INDEX by_state ON sale (state)",
-        "CREATE INDEX by_sale ON part (sale)",
-        "INSERT INTO sale VALUES (1, 'new', 10), (2, 'new', 20), (3, 'paid', 30)",
-        "INSERT INTO part VALUES (1, 1, 0), (2, 1, 0), (3, 3, 0)",
+        "CREATE TABLE deal (id int PRIMARY KEY, state varchar(9), n int)",
+        "CREATE TABLE line (id int PRIMARY KEY, deal int, n int)",
+        "CREATE INDEX by_state ON deal (state)",
+        "CREATE INDEX by_sale ON line (deal)",
+        "INSERT INTO deal VALUES (1, 'new', 10), (2, 'new', 20), (3, 'paid', 30)",
+        "INSERT INTO line VALUES (1, 1, 0), (2, 1, 0), (3, 3, 0)",
     )
     # What SQLAlchemy sends for joinedload() with first(), and for count(), under with_for_update().
-    first = "SELECT s.n FROM (SELECT * FROM sale WHERE {} LIMIT 1 {}) AS s LEFT JOIN part p ON p.sale = s.id {}"
-    count = "SELECT count(*) FROM (SELECT id FROM part WHERE sale = 1 FOR UPDATE) AS x"
+    first = "SELECT s.n FROM (SELECT * FROM deal WHERE {} LIMIT 1 {}) AS s LEFT JOIN line p ON p.deal = s.id {}"
+    count = "SELECT count(*) FROM (SELECT id FROM line WHERE deal = 1 FOR UPDATE) AS x"
     # Each read's possible answers, with the rows that it must then hold.
-    reads = {count + " FOR UPDATE" * (db.kind == MY): {("2",): ["part 1", "part 2"]}}
+    reads = {count + " FOR UPDATE" * (db.kind == MY): {("2",): ["line 1", "line 2"]}}
     forms = [("FOR UPDATE", "FOR UPDATE" if db.kind == MY else "FOR UPDATE OF s")]
-    for clauses in forms + [("FOR UPDATE OF sale", "")] * (not db.is_mariadb):
-        parts = ["part 1", "part 2"] if clauses[1] == "FOR UPDATE" else []
-        one, two = {("10", "10"): ["sale 1", *parts]}, {("20",): ["sale 2"]}
+    for clauses in forms + [("FOR UPDATE OF deal", "")] * (not db.is_mariadb):
+        parts = ["line 1", "line 2"] if clauses[1] == "FOR UPDATE" else []
+        one, two = {("10", "10"): ["deal 1", *parts]}, {("20",): ["deal 2"]}
         reads[first.format("id = 1", *clauses)] = one
         reads[first.format("state = 'new'", *clauses)] = one | two
         reads[first.format("state = 'new' ORDER BY n DESC", *clauses)] = two
@@ -166,7 +166,7 @@ def a_derived_table_locks_the_rows_that_it_returns(db: Database) -> None:
             got = db.holder.transact(read, n % 2 == 1)
             check(read, got.error is None and tuple(got.values) in answers, got)
             locked = answers[tuple(got.values)]
-            for row in "sale 1", "sale 2", "sale 3", "part 1", "part 2", "part 3":
+            for row in "deal 1", "deal 2", "deal 3", "line 1", "line 2", "line 3":
                 with block(db.rival):
                     got = db.rival.ask(change(row))
                 check_equal(f"{read} locks {row}", got.error in CONFLICTS and holder in got.message, row in locked)
@@ -558,19 +558,72 @@ def no_kind_of_read_shows_an_undecided_row(db: Database) -> None:
             check("by a column that is newer than the change", holder in got.message, got)
 
 
+def no_read_of_postgresql_shows_an_undecided_row(db: Database) -> None:
+    """at_treatyd_test has the conditions. These are the relations, and the ways to send a read."""
+    if db.kind == MY:
+        return
+    first, second = "00000000-0000-0000-0000-00000000000a", "00000000-0000-0000-0000-00000000000b"
+    db.admin.run(
+        "CREATE TABLE fee (id uuid PRIMARY KEY, n int) PARTITION BY HASH (id)",
+        "CREATE TABLE all_fees PARTITION OF fee FOR VALUES WITH (MODULUS 1, REMAINDER 0)",
+        "CREATE TABLE thing (n int)",
+        "CREATE TABLE word (id text PRIMARY KEY) INHERITS (thing)",
+        "CREATE TABLE heap (code int, n int)",
+        f"INSERT INTO fee VALUES ('{first}', 1), ('{second}', 2)",
+        "INSERT INTO word VALUES (1, 'ä'), (2, 'ö')",
+    )
+    total = "SELECT sum(n) FROM fee"
+    db.rival.join("").run("PREPARE by_word (text) AS SELECT n FROM word WHERE id = $1")
+    changes = (
+        f"UPDATE fee SET n = 9 WHERE id = '{first}'",
+        "DELETE FROM word WHERE n = 1",
+        "INSERT INTO heap VALUES (1, 1)",
+    )
+    with block(db.holder, *changes) as holder, block(db.rival):
+        for text, is_explicit in itertools.product(
+            [
+                f"SELECT n FROM fee WHERE id = '{first.upper().replace('-', '')}'::uuid",
+                "SELECT sum(n) FROM all_fees",
+                "SELECT sum(n) FROM thing",
+                "SELECT n FROM heap WHERE code = 1",
+                "EXECUTE by_word('ä')",
+                "COPY word TO STDOUT",
+                f"DECLARE fees CURSOR WITH HOLD FOR {total}",
+                f"SELECT 1; {total}",
+            ],
+            [True, False],
+        ):
+            got = db.rival.transact(text, is_explicit)
+            check(text, got.error in CONFLICTS and holder in got.message, got)
+        check_equal("another text key", db.rival.run("EXECUTE by_word('ö')"), ["2"])
+        for ids, error in (f"{{{second}}}", None), (f'{{{second},"{first}"}}', "40001"):
+            replies = db.rival.client.send(pg_wire.run(f"{total} WHERE id = ANY ($1)", ids) * 2 + pg_wire.SYNC)
+            check_equal(ids, (pg_wire.error(replies), pg_wire.column(replies)), (error, [] if error else ["2", "2"]))
+        check_equal("an opt-out", db.rival.run("BEGIN", "SET LOCAL treaty.reads = 'undecided'", total), ["11"])
+        db.rival.run("COMMIT")
+        check_equal("ends with its local transaction", db.rival.transact(total, True).error, "40001")
+
+    # The snapshot is older than the xid, and has a change that is undone before the read.
+    for level, answer in ("READ COMMITTED", (None, ["3"])), ("REPEATABLE READ", ("40001", [])):
+        with block(db.holder, changes[0]):
+            db.rival.join("").run(f"BEGIN ISOLATION LEVEL {level}", "SELECT 1")
+        with block(db.rival):
+            got = db.rival.ask(total)
+            db.rival.run("ROLLBACK")
+        check_equal(level, (got.error, got.values), answer)
+
+
 def a_scan_of_a_busy_table_does_not_starve(db: Database) -> None:
     """Checkouts overlap all the time. Each adds 1 to a row and takes it off again, or is declined in between."""
-    if db.kind == PG:
-        return
     db.admin.run(
         "CREATE TABLE drawer (id int PRIMARY KEY, n int)",
-        "CREATE TABLE report (id int AUTO_INCREMENT PRIMARY KEY)",
+        "CREATE TABLE report (id serial PRIMARY KEY)",
         "INSERT INTO drawer VALUES (0, 0), (1, 0), (2, 0), (3, 0)",
     )
     is_over = threading.Event()
 
     def sell(till: int) -> None:
-        session = Session(MY, patient.dsn[MY])
+        session = Session(db.kind, patient.dsn[db.kind])
         time.sleep(till * 0.05)
         for n in itertools.takewhile(lambda _: not is_over.is_set(), itertools.count(till)):
             with block(
@@ -590,7 +643,7 @@ def a_scan_of_a_busy_table_does_not_starve(db: Database) -> None:
     with ThreadPoolExecutor(4) as tills:
         sellers = [tills.submit(sell, till) for till in range(4)]
         try:
-            for before in [], ["BEGIN"], ["BEGIN", "INSERT INTO report VALUES ()"]:
+            for before in [], ["BEGIN"], ["BEGIN", "INSERT INTO report VALUES (DEFAULT)"]:
                 time.sleep(0.3)
                 # As `retry` does.
                 sums = (time.sleep(0.02 * n * n) or attempt(*before) for n in range(10))
@@ -604,6 +657,7 @@ def a_scan_of_a_busy_table_does_not_starve(db: Database) -> None:
 CASES = [
     a_scan_waits_only_for_rows_that_it_may_use,
     no_kind_of_read_shows_an_undecided_row,
+    no_read_of_postgresql_shows_an_undecided_row,
     a_scan_of_a_busy_table_does_not_starve,
     a_locked_parent_keeps_new_children_out,
     a_derived_table_locks_the_rows_that_it_returns,

@@ -1,5 +1,5 @@
-#ifndef RM_AGENT_AT_MYSQL_WAIT_KEYS_H
-#define RM_AGENT_AT_MYSQL_WAIT_KEYS_H
+#ifndef RM_AGENT_AT_READ_WAIT_KEYS_H
+#define RM_AGENT_AT_READ_WAIT_KEYS_H
 
 /*
  * The option wait_keys: a statement gives no answer that rests on a change which is, or may yet
@@ -27,6 +27,22 @@
  */
 
 #include "rm-agent/at/image/work.h"
+
+/* What a statement's check covers. All zero before it runs. */
+struct statement_check {
+	struct bytes *early_keys; /* in at->call_arena */
+	size_t n_early_keys;
+	bool has_scan, is_wide, is_hidden; /* as in mysql/scans.h */
+	/* A write has failed for a duplicate key, and neither it nor the error tells the value. */
+	bool is_unnamed;
+};
+
+/* The serial of the bound global transaction if the coordinator has begun it, else 0. */
+uint64_t wait_keys_begun_serial(const struct treaty_at *at);
+/* The session has no snapshot at this moment. */
+void wait_keys_note_no_snapshot(struct treaty_at *at);
+/* Each backend passes its notes on. */
+void wait_keys_note(struct treaty_at *at, enum backend_note note);
 
 /* Notes a text that is about to run, and sets at->names_keys. It may read the catalog. */
 MUST_CHECK int wait_keys_admit(struct treaty_at *at,

@@ -1,11 +1,11 @@
-#include "rm-agent/at/mysql/wait_keys.h"
+#include "rm-agent/at/read/wait_keys.h"
 
 #include "base/os/clock.h"
-#include "rm-agent/at/mysql/named_keys.h"
-#include "rm-agent/at/mysql/snapshot.h"
 #include "rm-agent/at/read/lock_rows.h"
+#include "rm-agent/at/read/named_rows.h"
 #include "rm-agent/at/session/home.h"
 #include "rm-agent/at/session/wait.h"
+#include "rm-agent/at/text/glance.h"
 #include "rm-agent/at/text/scan.h"
 #include "sqlparse/traits.h"
 
@@ -14,10 +14,6 @@ int treaty_at_wait_keys(struct treaty_at *at, bool on)
 	if (!at)
 		return agent_fail(E_INVALID,
 				  "treaty_at_wait_keys: no connection");
-	if (on && at->dialect != DIALECT_MYSQL)
-		return at_fail(
-			at, E_UNSUPPORTED,
-			"treaty_at_wait_keys() is for MySQL and MariaDB; on PostgreSQL, install capture");
 	if (on && at->link.seata)
 		return at_fail(
 			at, E_UNSUPPORTED,
@@ -32,25 +28,35 @@ int treaty_at_wait_keys(struct treaty_at *at, bool on)
 static bool keys_must_wait(const struct treaty_at *at,
 			   const struct treaty_tx *tx)
 {
-	const struct mysql_state *state = at->backend_state;
+	const struct read_waits *state = &at->waits;
 
 	return tx && !at->outside &&
 	       (!local_is_open(at) || state->opted_out != at->link.serial(tx));
 }
 
-/* SET @treaty_reads = 'undecided'. As a user variable, it is harmless without the option. */
+/* SET @treaty_reads = 'undecided', or on PostgreSQL SET LOCAL treaty.reads = 'undecided'. Both are
+ * harmless without the option. */
 static void note_opt_out(struct treaty_at *at, const struct treaty_tx *tx,
 			 struct bytes sql)
 {
-	struct mysql_state *state = at->backend_state;
+	struct read_waits *state = &at->waits;
 	struct scan scan;
 
-	if (scan_init(&scan, &at->scripts.options, sql) == OK &&
-	    scan_next(&scan) && scan_is(&scan, 1, "@treaty_reads")) {
-		state->opt_out_is_new =
-			scan.n == 4 && scan_is(&scan, 3, "'undecided'");
-		state->opted_out =
-			state->opt_out_is_new ? at->link.serial(tx) : 0;
+	if (scan_init_as(&scan, at->scripts.dialect, &at->scripts.options,
+			 sql) == OK &&
+	    scan_next(&scan)) {
+		const size_t name = 1 + scan_is(&scan, 1, "LOCAL");
+		const bool is_mysql = at->dialect == DIALECT_MYSQL;
+		const size_t value = name + (is_mysql ? 2 : 4);
+		const bool opts_out = scan.n == value + 1 &&
+				      scan_is(&scan, value, "'undecided'");
+
+		if (is_mysql ? scan_is(&scan, name, "@treaty_reads")
+			     : scan_is(&scan, name, "treaty") &&
+				       scan_is(&scan, name + 2, "reads")) {
+			state->opt_out_is_new = opts_out && is_mysql;
+			state->opted_out = opts_out ? at->link.serial(tx) : 0;
+		}
 	}
 	scan_fini(&scan);
 }
@@ -61,15 +67,39 @@ static bool has_begun(const struct treaty_at *at, const struct treaty_tx *tx)
 	return tx && at->link.xid(tx)[0];
 }
 
+uint64_t wait_keys_begun_serial(const struct treaty_at *at)
+{
+	const struct treaty_tx *tx = at->link.current(at->link.ctx);
+
+	return has_begun(at, tx) ? at->link.serial(tx) : 0;
+}
+
+void wait_keys_note_no_snapshot(struct treaty_at *at)
+{
+	at->waits.snapshot_us = clock_us();
+	at->waits.snapshot_serial = wait_keys_begun_serial(at);
+}
+
+void wait_keys_note(struct treaty_at *at, enum backend_note note)
+{
+	struct read_waits *state = &at->waits;
+	const bool has_ended = note == NOTE_TRANSACTION_ENDED;
+
+	state->has_row_locks &= !has_ended;
+	if (note == NOTE_BEGINNING || note == NOTE_COMMITTING ||
+	    (has_ended && !state->opt_out_is_new))
+		state->opted_out = 0;
+}
+
 int wait_keys_admit(struct treaty_at *at, const struct sql_script *script)
 {
 	struct treaty_tx *tx = at->link.current(at->link.ctx);
-	struct mysql_state *state = at->backend_state;
+	struct read_waits *state = &at->waits;
 	const struct sql_statement *first = script->statements;
 	int rc = OK;
 
-	if (isolation_of(at)->n_texts == 1 && has_begun(at, tx))
-		isolation_of(at)->snapshot_serial = at->link.serial(tx);
+	if (!at->wait_keys)
+		return OK;
 	if (first->kind != SQL_SESSION)
 		state->opt_out_is_new = false;
 	else if (tx && local_is_open(at))
@@ -85,7 +115,7 @@ int wait_keys_admit(struct treaty_at *at, const struct sql_script *script)
 		    (st->kind == SQL_READ ||
 		     (st->kind == SQL_SESSION && !st->prepared.text.len) ||
 		     (st->kind == SQL_SELECT_LOCK && !lock_rows_skips(st))))
-			rc = named_keys_detect(at, st, &at->names_keys);
+			rc = named_rows_detect(at, st, &at->names_keys);
 	}
 	return rc;
 }
@@ -122,18 +152,39 @@ static uint64_t wait_left_ms(struct at_wait *wait, struct key_wait *k)
 	return k->until_ms > now_ms ? k->until_ms - now_ms : 0;
 }
 
+static int check_kept_keys(struct at_wait *wait, uint64_t max_ms,
+			   struct agent_conflict *c)
+{
+	struct treaty_at *at = wait->at;
+	const struct local *l = &at->local;
+	const int rc = at->link.lock_check(
+		at->link.ctx, wait->tx, bytes_of(at_resource_id(at->resource)),
+		l->keys, l->n_keys, l->n_shared, max_ms, c);
+
+	wait->undo_age_us = c->undo_age_us;
+	wait->undo_precedes_begin = c->undo_precedes_begin;
+	return rc;
+}
+
+/* PostgreSQL runs no sleep in a failed transaction, or during a COPY. */
+static int await_without_session(struct at_wait *wait, uint64_t max_ms,
+				 struct agent_conflict *c)
+{
+	const int rc = check_kept_keys(wait, max_ms, c);
+
+	return rc == OK ? OK
+			: at_fail_conflict(wait->at,
+					   rc == E_CONFLICT ? E_AGAIN : rc, c);
+}
+
 /* Waits for at->local.keys. E_AGAIN: their holder is rolling back. */
 static int await_keys(struct at_wait *wait, struct key_wait *k,
 		      struct agent_conflict *c)
 {
 	struct treaty_at *at = wait->at;
 	const struct local *l = &at->local;
-	int rc = at->link.lock_check(at->link.ctx, wait->tx,
-				     bytes_of(at_resource_id(at->resource)),
-				     l->keys, l->n_keys, l->n_shared, 0, c);
+	int rc = check_kept_keys(wait, 0, c);
 
-	wait->undo_age_us = c->undo_age_us;
-	wait->undo_precedes_begin = c->undo_precedes_begin;
 	if (rc == E_LIMIT && !c->holder[0])
 		return at_fail(
 			at, rc,
@@ -145,6 +196,10 @@ static int await_keys(struct at_wait *wait, struct key_wait *k,
 
 		if (max_ms == 0)
 			return at_fail_conflict(at, rc, c);
+		if (at->dialect == DIALECT_POSTGRES &&
+		    (db_state(at->db) == DB_FAILED ||
+		     db_state(at->db) == DB_BUSY))
+			return await_without_session(wait, max_ms, c);
 		rc = at_wait_for_keys(wait, max_ms, 0, c);
 		if (rc != OK || !wait->granted)
 			return rc != OK ? rc : at_fail_conflict(at, E_AGAIN, c);
@@ -172,15 +227,19 @@ static int fail_undone(const struct work *w)
 static int check_snapshot(struct work *w, const struct at_wait *wait,
 			  bool is_free, bool *is_stale)
 {
-	const struct isolation *i = isolation_of(w->at);
+	const struct treaty_at *at = w->at;
+	uint64_t time_us = at->waits.snapshot_us;
 
+	if (at->proxy && at->dialect == DIALECT_POSTGRES &&
+	    at->proxy->idle_us > time_us)
+		time_us = at->proxy->idle_us;
 	*is_stale = false;
-	if (!local_is_open(w->at) ||
-	    (is_free &&
-	     undo_precedes(wait, i->snapshot_us,
-			   i->snapshot_serial == w->at->link.serial(w->tx))))
+	if ((!local_is_open(at) && !at->server->single_writer) ||
+	    (is_free && undo_precedes(wait, time_us,
+				      at->waits.snapshot_serial ==
+					      at->link.serial(w->tx))))
 		return OK;
-	return snapshot_may_lock_gaps(w, is_stale);
+	return at->backend->keeps_snapshot(w, is_stale);
 }
 
 int wait_keys_check_write(struct work *w, uint64_t began_us,
@@ -191,6 +250,9 @@ int wait_keys_check_write(struct work *w, uint64_t began_us,
 				.tx = w->tx,
 				.began_ms = began_us / 1000 };
 	const bool had_begun = has_begun(at, w->tx);
+	const uint64_t n_changed = at->dialect == DIALECT_MYSQL
+					   ? w->done.changed
+					   : w->done.affected;
 	struct statement_check check = { 0 };
 	struct key_wait k = { .has_row_locks = true };
 	bool is_stale = false;
@@ -199,8 +261,8 @@ int wait_keys_check_write(struct work *w, uint64_t began_us,
 	if (!at->wait_keys || !keys_must_wait(at, w->tx))
 		return OK;
 	/* Changed rows are checked at the local commit. */
-	rc = named_keys_collect(w, w->ran && !w->failed ? w->done.changed : 0,
-				&check);
+	rc = at->backend->collect_reads(w, w->ran && !w->failed ? n_changed : 0,
+					&check);
 	/* The failed statement keeps the duplicated row locked, so no rollback has removed it yet. */
 	if (rc == OK && check.is_unnamed) {
 		k.until_ms = clock_ms() + at->opt.lock_wait_ms;
@@ -235,6 +297,23 @@ struct read_attempt {
 	bool is_stale; /* its transaction's snapshot rules out a repeat */
 };
 
+/* SQLite's open read may keep every writer from committing, so it ends before a wait. */
+static int await_read(struct work *w, struct at_wait *wait, struct key_wait *k,
+		      struct agent_conflict *c)
+{
+	struct key_wait at_once = { .may_wait = false };
+	int rc;
+
+	if (!w->at->server->single_writer || local_is_open(w->at))
+		return await_keys(wait, k, c);
+	rc = await_keys(wait, &at_once, c);
+	if (rc == OK || !c->holder[0])
+		return rc;
+	w->run->drop(w->run);
+	rc = await_keys(wait, k, c);
+	return rc == OK ? fail_undone(w) : rc;
+}
+
 /* Judges a read that has run. */
 static int check_read(struct work *w, struct at_wait *wait, struct key_wait *k,
 		      struct read_attempt *a)
@@ -243,13 +322,14 @@ static int check_read(struct work *w, struct at_wait *wait, struct key_wait *k,
 	const bool locks = w->st->kind == SQL_SELECT_LOCK && w->st->one_table &&
 			   w->st->n_reads == 1;
 	struct agent_conflict c = { 0 };
-	int rc = named_keys_collect(w, locks ? w->done.affected : 0, &a->check);
+	int rc = at->backend->collect_reads(w, locks ? w->done.affected : 0,
+					    &a->check);
 
 	a->is_stale = rc == E_AGAIN;
 	if (rc != OK || at->local.n_keys == 0)
 		return rc;
 	k->has_scan = a->check.has_scan;
-	rc = await_keys(wait, k, &c);
+	rc = await_read(w, wait, k, &c);
 	if (rc == E_CONFLICT && lock_rows_nowait(w->st))
 		return at_fail_nowait(at, rc, &c);
 	if (rc != OK && rc != E_AGAIN)
@@ -267,17 +347,32 @@ static int check_read(struct work *w, struct at_wait *wait, struct key_wait *k,
 		       : rc;
 }
 
+/* Whether a row's values can have caused the read's error. To libpq's shape, a COPY that has begun
+ * is one too. MySQL's lookups would replace the error. */
+static bool is_about_rows(const struct work *w)
+{
+	struct db *db = w->at->db;
+
+	if (w->at->dialect == DIALECT_MYSQL)
+		return false;
+	if (!w->run->result.native)
+		return w->at->error.class == DB_DATA;
+	return db_error(db)->class == DB_DATA || db_state(db) == DB_BUSY;
+}
+
 int wait_keys_read(struct work *w, int (*run)(struct work *w))
 {
 	struct treaty_at *at = w->at;
-	const struct mysql_state *state = at->backend_state;
+	const struct read_waits *state = &at->waits;
+	static const char *const declare[] = { "DECLARE", NULL };
 	const struct work fresh = *w;
 	struct at_wait wait = {
 		.at = at, .tx = w->tx, .reads = true, .began_ms = clock_ms()
 	};
 	struct key_wait k = { .may_wait = !lock_rows_nowait(w->st),
 			      .has_row_locks = local_is_open(at) &&
-					       state->has_row_locks };
+					       (state->has_row_locks ||
+						at->server->single_writer) };
 	const unsigned effects =
 		SQL_IRREVERSIBLE | SQL_SETS_VARIABLE | SQL_WRITES;
 	int rc = home_enter(at, w->tx);
@@ -291,25 +386,30 @@ int wait_keys_read(struct work *w, int (*run)(struct work *w))
 	for (;;) {
 		struct read_attempt a = { .had_begun = has_begun(at, w->tx),
 					  .began_us = clock_us() };
+		int answer;
 
 		at_error_clear(at);
 		*w = fresh;
 		w->arena = &at->call_arena;
-		rc = named_keys_collect_early(w, &a.check);
-		if (rc == OK)
-			rc = run(w);
+		rc = BACKEND(at, collect_early_reads, w, &a.check);
 		if (rc != OK)
 			return rc;
+		answer = run(w);
+		if (answer != OK && !is_about_rows(w))
+			return answer;
+		w->failed = answer != OK;
 		w->arena = &at->call_arena;
 		rc = check_read(w, &wait, &k, &a);
 		if (rc == OK)
-			return OK;
+			return answer;
 		w->run->drop(w->run);
+		w->run->result.native = false;
 		/* An undo that is under way may need this transaction's rows. */
 		if (rc != E_AGAIN || a.is_stale ||
 		    (k.has_row_locks && at->error.holder[0]) ||
 		    wait_left_ms(&wait, &k) == 0 || w->st->n_into > 0 ||
 		    w->st->kind == SQL_SESSION ||
+		    glance_starts(sql_text(w->script, w->st->span), declare) ||
 		    (work_traits(w, w->st->span) & effects))
 			break;
 		clock_sleep_ms(1 + (clock_ms() - wait.began_ms) / 50);

@@ -144,6 +144,7 @@ struct agent_conflict {
 	/* With OK, after a check of shared keys: see struct reply in tc/core/core_request.h. */
 	bool undo_precedes_begin;
 	uint64_t undo_age_us;
+	bool knows_scans; /* else it has found each scan free, as 0.9.0 does */
 };
 
 struct agent_branch {

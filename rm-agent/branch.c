@@ -55,6 +55,7 @@ static void keep_conflict(struct agent_conflict *out, const struct msg *reply)
 	out->holder_hung = reply->holder_hung;
 	out->undo_age_us = reply->undo_age_us;
 	out->undo_precedes_begin = reply->undo_precedes_begin;
+	out->knows_scans = reply->knows_scans;
 }
 
 static const char *advice(int err, bool hung)

@@ -7,6 +7,9 @@
 /* Agents and treatyd need the same hashes. A collision only makes a reader wait. */
 #define MARK_SEED 0x6d61726b73u
 
+/* A range has a byte before its two ends, so that no group has its length. */
+#define RANGE_LEN (1 + 2 * sizeof(uint64_t))
+
 /* Letters outside ASCII have cases too, so they are left out. */
 static uint64_t hash_name(uint64_t seed, struct bytes name)
 {
@@ -52,11 +55,38 @@ uint64_t mark_of_value(uint64_t column, struct bytes value)
 	return hash_bytes(column, value);
 }
 
+uint64_t mark_of_ordinal(uint64_t column, int64_t ordinal)
+{
+	const int64_t kept = ordinal > MARK_ORDINAL_MAX    ? MARK_ORDINAL_MAX
+			     : ordinal < -MARK_ORDINAL_MAX ? -MARK_ORDINAL_MAX
+							   : ordinal;
+
+	return (mark_hash(column) >> 1) + (uint64_t)(MARK_ORDINAL_MAX + kept);
+}
+
+uint64_t mark_of_change(uint64_t column)
+{
+	return ~column;
+}
+
+uint64_t mark_hash(uint64_t mark)
+{
+	return random_next(&mark);
+}
+
 /* Like the key of a whole resource, it has no table. That one's value is NULL. */
 void scan_key_put(struct buf *out, struct bytes resource, struct bytes groups)
 {
 	lock_key_begin(out, resource, BYTES(""));
 	lock_key_value(out, groups);
+}
+
+void scan_put_range(struct buf *groups, uint64_t low, uint64_t high)
+{
+	buf_put_u32(groups, RANGE_LEN);
+	buf_put_u8(groups, 0);
+	buf_put_u64(groups, low);
+	buf_put_u64(groups, high);
 }
 
 bool scan_key_parse(struct bytes key, struct reader *groups)
@@ -72,12 +102,32 @@ bool scan_key_parse(struct bytes key, struct reader *groups)
 							   sizeof(uint32_t));
 }
 
+static bool next_part(struct reader *groups, bool is_range, struct reader *part)
+{
+	while (!groups->failed && reader_left(groups) > 0) {
+		*part = reader_of(read_bytes(groups));
+		if (!groups->failed &&
+		    (reader_left(part) == RANGE_LEN) == is_range)
+			return true;
+	}
+	return false;
+}
+
+bool scan_next_range(struct reader *groups, uint64_t *low, uint64_t *high)
+{
+	struct reader range;
+
+	if (!next_part(groups, true, &range))
+		return false;
+	(void)read_u8(&range);
+	*low = read_u64(&range);
+	*high = read_u64(&range);
+	return true;
+}
+
 bool scan_next_group(struct reader *groups, struct reader *marks)
 {
-	if (groups->failed || reader_left(groups) == 0)
-		return false;
-	*marks = reader_of(read_bytes(groups));
-	return !groups->failed;
+	return next_part(groups, false, marks);
 }
 
 bool scan_next_mark(struct reader *marks, uint64_t *mark)
@@ -85,5 +135,13 @@ bool scan_next_mark(struct reader *marks, uint64_t *mark)
 	if (reader_left(marks) < sizeof *mark)
 		return false;
 	*mark = read_u64(marks);
+	return true;
+}
+
+bool scan_next_hash(struct reader *marks, uint64_t *hash)
+{
+	if (!scan_next_mark(marks, hash))
+		return false;
+	*hash = mark_hash(*hash);
 	return true;
 }

@@ -85,6 +85,7 @@ static const struct field fields[] = {
 	[69] = { KIND_FLAG, offsetof(struct msg, needs_receipt) },
 	[70] = { KIND_BYTES, offsetof(struct msg, receipts) },
 	[71] = { KIND_BYTES, offsetof(struct msg, marks) },
+	[72] = { KIND_FLAG, offsetof(struct msg, knows_scans) },
 };
 
 static const char *const names[] = {

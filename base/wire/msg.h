@@ -170,6 +170,7 @@ struct msg {
 	uint64_t application_data_max;
 	uint64_t undo_age_us;
 	bool undo_precedes_begin;
+	bool knows_scans; /* with those two: the check has covered the scans of marks.h */
 	bool needs_receipt;    /* WORK */
 	struct bytes receipts; /* COMMIT */
 	struct bytes marks;    /* REGISTER: base/wire/marks.h */

@@ -38,9 +38,9 @@
 			&(m)->compensation, &(m)->signs, &(m)->generated_key,  \
 			&(m)->maybe_crash, &(m)->remaining, &(m)->holder_hung, \
 			&(m)->has_sibling, &(m)->undo_precedes_begin,          \
-			&(m)->needs_receipt                                    \
+			&(m)->needs_receipt, &(m)->knows_scans                 \
 	}
 #define MSG_N_NUMBERS 24
-#define MSG_N_TEXTS   30
+#define MSG_N_TEXTS   31
 
 #endif

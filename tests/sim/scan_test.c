@@ -47,6 +47,7 @@ struct sim_writer {
 struct sim_reader {
 	struct bytes xid;
 	int table, values[COLUMNS];
+	int span; /* the first column's value may be this much higher */
 	bool shows[WRITERS][BRANCHES];
 	uint64_t snapshot_ms, request;
 	enum { HAS_READ, WAITS, PASSED, FAILED } state;
@@ -79,8 +80,9 @@ static uint64_t value_mark(int table, int column, int value)
 	const uint64_t of_column = mark_of_column(
 		mark_of_table(BYTES("R"), letter(table)), letter(column));
 
-	return value == ANY ? of_column
-			    : mark_of_value(of_column, letter(value));
+	return value == ANY  ? of_column
+	       : column == 0 ? mark_of_ordinal(of_column, value - 2)
+			     : mark_of_value(of_column, letter(value));
 }
 
 /* Some agents send no marks, and some values have none. */
@@ -183,6 +185,7 @@ static void take_snapshot(struct scan_world *w)
 	r->table = draw(w, TABLES);
 	for (int i = 0; i < COLUMNS; i++)
 		r->values[i] = draw(w, 3) ? draw(w, VALUES) : ANY;
+	r->span = r->values[0] == ANY ? 0 : draw(w, 3);
 	for (size_t i = 0; i < w->n_writers; i++)
 		for (size_t k = 0; k < BRANCHES; k++)
 			r->shows[i][k] =
@@ -193,12 +196,18 @@ static void take_snapshot(struct scan_world *w)
 static void send_check(struct scan_world *w, struct sim_reader *r)
 {
 	const uint64_t table = mark_of_table(BYTES("R"), letter(r->table));
-	struct buf groups, key;
-	struct bytes keys[1];
+	struct buf groups, key, unknown;
+	struct bytes keys[2];
 
 	buf_init(&groups, &mem_heap);
 	buf_init(&key, &mem_heap);
-	for (int i = 0; i < COLUMNS; i++) {
+	buf_init(&unknown, &mem_heap);
+	buf_put_u32(&groups, 2 * sizeof table);
+	buf_put_u64(&groups, mark_about_table(table, MARK_UNDESCRIBED));
+	buf_put_u64(&groups, value_mark(r->table, 0, ANY));
+	scan_key_put(&unknown, BYTES("R"), buf_bytes(&groups));
+	buf_clear(&groups);
+	for (int i = r->span > 0; i < COLUMNS; i++) {
 		if (r->values[i] == ANY)
 			continue;
 		buf_put_u32(&groups, 3 * sizeof table);
@@ -210,16 +219,22 @@ static void send_check(struct scan_world *w, struct sim_reader *r)
 		buf_put_u32(&groups, sizeof table);
 		buf_put_u64(&groups, table);
 	}
+	if (r->span > 0)
+		scan_put_range(&groups, value_mark(r->table, 0, r->values[0]),
+			       value_mark(r->table, 0, r->values[0] + r->span));
 	scan_key_put(&key, BYTES("R"), buf_bytes(&groups));
 	keys[0] = buf_bytes(&key);
-	r->request = desk_ask(w->d, (struct request){ .type = RQ_LOCK_CHECK,
-						      .peer = 1,
-						      .xid = r->xid,
-						      .lock_keys = keys,
-						      .n_lock_keys = 1,
-						      .n_shared_keys = 1,
-						      .wait_ms = 5000 });
+	keys[1] = buf_bytes(&unknown);
+	r->request = desk_ask(
+		w->d, (struct request){ .type = RQ_LOCK_CHECK,
+					.peer = 1,
+					.xid = r->xid,
+					.lock_keys = keys,
+					.n_lock_keys = r->span > 0 ? 2 : 1,
+					.n_shared_keys = r->span > 0 ? 2 : 1,
+					.wait_ms = 5000 });
 	r->state = WAITS;
+	buf_fini(&unknown);
 	buf_fini(&groups);
 	buf_fini(&key);
 }
@@ -254,7 +269,10 @@ static bool matches(const struct sim_reader *r, const struct change *c)
 	bool is_match = c->state > ASKED && c->table == r->table;
 
 	for (int i = 0; i < COLUMNS; i++)
-		is_match &= r->values[i] == ANY || r->values[i] == c->values[i];
+		is_match &=
+			r->values[i] == ANY ||
+			(c->values[i] >= r->values[i] &&
+			 c->values[i] <= r->values[i] + (i == 0 ? r->span : 0));
 	return is_match;
 }
 

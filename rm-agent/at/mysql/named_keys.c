@@ -550,14 +550,24 @@ static int add_tables(struct work *w, struct equalities *e, struct scans *scans,
 		const struct sql_table *table =
 			i < st->n_reads ? &st->reads[i] : &st->target;
 		struct named_key k;
+		bool may_skip_lookup;
 
 		rc = named_key_find(w, e, table, &k);
 		if (rc != OK || !w->target)
 			continue;
+		may_skip_lookup = scans->check->may_be_coarse &&
+				  k.n_rows > n_locked &&
+				  buf_error(&k.values) == OK &&
+				  named_key_needs_lookup(w->target->table, &k);
 		/* SKIP LOCKED is told to leave undecided rows out. */
-		if ((k.n_rows == 0 || n_tables > 1) && !lock_rows_skips(st) &&
-		    !named_rows_are_skipped(st, table))
+		if ((k.n_rows == 0 || n_tables > 1 || may_skip_lookup) &&
+		    !lock_rows_skips(st) &&
+		    !named_rows_are_skipped(st, table)) {
 			rc = scans_note_table(scans, w, table, e, k.n_rows > 0);
+			if (rc == OK && may_skip_lookup &&
+			    scans_skip_lookup(scans, w))
+				continue;
+		}
 		if (rc == OK && scans_target && table == &st->target &&
 		    scan_keys_add_table(scans->keys, w->target->table->schema,
 					w->target->table->name) != OK)
@@ -582,7 +592,7 @@ int named_keys_collect_early(const struct work *statement,
 	equalities_init(&e, w.st, &w.at->scripts.options, w.arena);
 	rc = local_lock_keys(w.at, w.arena, &keys) == OK
 		     ? scans_init(&scans, &w, named_rows_count_tables(w.st),
-				  &keys)
+				  &keys, check)
 		     : at_no_memory(w.at);
 	if (rc == OK)
 		rc = add_tables(&w, &e, &scans, UINT64_MAX, false);
@@ -644,7 +654,7 @@ int named_keys_collect(const struct work *statement, uint64_t n_locked,
 		n_locked = 0;
 	equalities_init(&e, st, &at->scripts.options, w.arena);
 	rc = local_lock_keys(at, w.arena, &keys) == OK
-		     ? scans_init(&scans, &w, n_tables, &keys)
+		     ? scans_init(&scans, &w, n_tables, &keys, check)
 		     : at_no_memory(at);
 	/* First, because a lookup may replace the statement's target. */
 	if (rc == OK && fires)

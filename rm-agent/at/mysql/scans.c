@@ -1,5 +1,7 @@
 #include "rm-agent/at/mysql/scans.h"
 
+#include "base/hash.h"
+#include "base/os/clock.h"
 #include "base/wire/marks.h"
 #include "rm-agent/at/mysql/snapshot.h"
 #include "rm-agent/at/read/named_rows.h"
@@ -10,11 +12,12 @@
 #include "undo/quote.h"
 
 int scans_init(struct scans *s, struct work *w, size_t n_tables,
-	       struct lock_keys *keys)
+	       struct lock_keys *keys, struct statement_check *check)
 {
 	*s = (struct scans){ .tables = arena_array(w->arena, n_tables + 1,
 						   sizeof *s->tables),
-			     .keys = keys };
+			     .keys = keys,
+			     .check = check };
 	return s->tables ? OK : at_no_memory(w->at);
 }
 
@@ -137,9 +140,38 @@ int scans_note_table(struct scans *s, struct work *w,
 		return at_no_memory(w->at);
 	if (t->is_view)
 		return OK;
+	if (w->st->kind == SQL_READ && !s->mentions) {
+		s->mentions = arena_alloc(w->arena, sizeof *s->mentions);
+		if (!s->mentions)
+			return at_no_memory(w->at);
+		mentions_find(s->mentions, &e->scan,
+			      tokens_find(&e->scan.all, w->st->span.at));
+	}
+	t->mentions = s->mentions;
 	t->n_joins = e->n_joins;
 	memcpy(t->joins, e->joins, sizeof t->joins);
 	return table_scan_filter_by_constants(t, w, e);
+}
+
+static bool choose_coarse(struct scans *s, const struct work *w,
+			  const struct scanned_table *t)
+{
+	const size_t slot = hash_bytes(0, t->table->name) % BUSY_TABLE_SLOTS;
+
+	if (!s->check->may_be_coarse ||
+	    clock_ms() < w->at->waits.busy_until_ms[slot] ||
+	    !wait_keys_may_repeat(w))
+		return false;
+	s->check->coarse_slots |= UINT32_C(1) << slot;
+	return true;
+}
+
+bool scans_skip_lookup(struct scans *s, const struct work *w)
+{
+	struct scanned_table *t = &s->tables[s->n - 1];
+
+	t->skips_lookup = t->n_filters > 0 && choose_coarse(s, w, t);
+	return t->skips_lookup;
 }
 
 /* ---- joins ---- */
@@ -265,7 +297,8 @@ static size_t find_table_column(const struct table *t, struct bytes name)
 }
 
 /* Narrows `t` by the values that `source` has in the joined column. */
-static int add_join_filter(struct work *w, struct scanned_table *t,
+static int add_join_filter(struct scans *s, struct work *w,
+			   struct scanned_table *t,
 			   struct scanned_table *source,
 			   const struct column_join *j)
 {
@@ -289,6 +322,8 @@ static int add_join_filter(struct work *w, struct scanned_table *t,
 		f.values = source->filters[i].values;
 		f.n = source->filters[i].n;
 	}
+	if (!f.values && choose_coarse(s, w, t))
+		return OK;
 	if (!f.values)
 		rc = choose_source_view(w, source, &view);
 	if (rc == OK && !f.values && view != SOURCE_UNSEEN)
@@ -333,7 +368,7 @@ static int follow_joins(struct scans *s, struct work *w)
 
 				if (!source)
 					continue;
-				rc = add_join_filter(w, t, source,
+				rc = add_join_filter(s, w, t, source,
 						     &t->joins[k]);
 				t->joins[k].other_table = NULL; /* tried */
 				has_progress |= t->has_source;
@@ -353,7 +388,8 @@ int scans_add_noted(struct scans *s, struct work *w, bool only_joins)
 		const struct scanned_table *t = &s->tables[i];
 		const struct table *table = t->table;
 
-		if (t->is_named || (only_joins && !t->has_source))
+		if ((t->is_named && !t->skips_lookup) ||
+		    (only_joins && !t->has_source))
 			continue;
 		if (t->is_view) {
 			rc = add_reader(s, w, READER_VIEW, table->schema,

@@ -93,15 +93,51 @@ bool table_scan_keep_filter(struct scanned_table *t, struct column_filter f)
 	return true;
 }
 
+/* From the column's bounds, and from the least and greatest of the values that it must equal. */
+static void keep_range(struct scanned_table *t, const struct work *w,
+		       const struct equalities *e,
+		       const struct column_filter *f)
+{
+	const struct column *c = &t->table->columns[f->column];
+	struct column_range r = { f->column, INT64_MAX, INT64_MIN };
+	bool are_known = f->n > 0;
+	int64_t low, high;
+
+	for (size_t i = 0; are_known && i < f->n; i++) {
+		are_known = row_marks_ordinals(c, f->values[i], &low, &high);
+		r.low = are_known && low < r.low ? low : r.low;
+		r.high = are_known && high > r.high ? high : r.high;
+	}
+	if (!are_known)
+		r = (struct column_range){ f->column, INT64_MIN, INT64_MAX };
+	for (size_t i = 0; i < e->n_bounds; i++) {
+		const struct column_bound *b = &e->bounds[i];
+
+		if (!sql_same_name(w->script->dialect, b->value.column,
+				   c->name) ||
+		    !row_marks_ordinals(c, table_scan_given_value(w, &b->value),
+					&low, &high))
+			continue;
+		r.low = b->is_low && low > r.low ? low : r.low;
+		r.high = !b->is_low && high < r.high ? high : r.high;
+	}
+	if ((r.low > INT64_MIN || r.high < INT64_MAX) &&
+	    t->n_ranges < FILTERS_MAX)
+		t->ranges[t->n_ranges++] = r;
+}
+
 int table_scan_filter_by_constants(struct scanned_table *t, struct work *w,
 				   const struct equalities *e)
 {
-	for (size_t c = 0; e->n > 0 && c < t->table->n_columns; c++) {
+	for (size_t c = 0; e->n + e->n_bounds > 0 && c < t->table->n_columns;
+	     c++) {
+		const bool is_covered =
+			row_marks_cover(w->at->dialect, &t->table->columns[c]);
+		const bool is_ordered = row_marks_are_ordered(
+			w->at->dialect, &t->table->columns[c]);
 		struct column_filter f = { .column = c };
 
-		for (size_t i = 0;
-		     row_marks_cover(w->at->dialect, &t->table->columns[c]) &&
-		     i < e->n;
+		for (size_t i = 0; (is_covered || is_ordered) && i < e->n;
 		     i++) {
 			struct value v;
 
@@ -122,23 +158,65 @@ int table_scan_filter_by_constants(struct scanned_table *t, struct work *w,
 				v.type = VALUE_INT;
 			f.values[f.n++] = v;
 		}
-		if (f.n > 0)
-			(void)table_scan_keep_filter(t, f);
+		if (!(is_covered && f.n > 0 && table_scan_keep_filter(t, f)) &&
+		    is_ordered)
+			keep_range(t, w, e, &f);
 	}
 	return OK;
 }
 
-/* One scan for the branches whose values meet the filters, and one for those whose are not known. */
-static int add_filtered(struct lock_keys *keys, const struct scanned_table *t)
+/* Whether an update can leave the statement's answer alone. A generated column may depend on any. */
+static bool ignores_columns(const struct scanned_table *t)
 {
-	uint64_t unknown[SHAPE_BITS + 2];
+	bool ignores = false;
+
+	for (size_t i = 0; t->mentions && i < t->table->n_columns; i++) {
+		const struct column *c = &t->table->columns[i];
+
+		if (!mentions_has(t->mentions, c->name))
+			ignores |= !c->generated;
+		else if (c->generated)
+			return false;
+	}
+	return ignores;
+}
+
+/* The group for all changes that the statement can notice. */
+static void put_changes(struct buf *groups, const struct scanned_table *t,
+			uint64_t table)
+{
+	const struct column *columns = t->table->columns;
+	size_t n = 1;
+
+	for (size_t c = 0; c < t->table->n_columns; c++)
+		n += mentions_has(t->mentions, columns[c].name);
+	buf_put_u32(groups, (uint32_t)(n * sizeof table));
+	buf_put_u64(groups, mark_about_table(table, MARK_ROWS));
+	for (size_t c = 0; c < t->table->n_columns; c++)
+		if (mentions_has(t->mentions, columns[c].name))
+			buf_put_u64(groups, mark_of_change(mark_of_column(
+						    table, columns[c].name)));
+}
+
+/* One scan for the branches whose changes meet all that narrows it, and one for those whose are
+ * not known. */
+int table_scan_add(struct lock_keys *keys, const struct scanned_table *t)
+{
+	const bool is_partial = ignores_columns(t);
+	uint64_t unknown[SHAPE_BITS + 2 + FILTERS_MAX] = { 0 };
 	struct table_marks table;
 	struct buf groups;
-	int rc = scan_keys_find_table(keys, t->table->schema, t->table->name,
-				      &table);
+	int rc;
 
+	if (t->n_filters + t->n_ranges == 0 && !is_partial)
+		return scan_keys_add_table(keys, t->table->schema,
+					   t->table->name);
+	rc = scan_keys_find_table(keys, t->table->schema, t->table->name,
+				  &table);
+	if (rc != OK)
+		return rc;
 	buf_init(&groups, &keys->arena->as_mem);
-	for (size_t i = 0; rc == OK && i < t->n_filters; i++) {
+	for (size_t i = 0; i < t->n_filters; i++) {
 		const struct column_filter *f = &t->filters[i];
 		const struct column *c = &t->table->columns[f->column];
 		const uint64_t column = mark_of_column(table.own, c->name);
@@ -155,19 +233,26 @@ static int add_filtered(struct lock_keys *keys, const struct scanned_table *t)
 			buf_put_u64(&groups, mark);
 		}
 	}
-	if (rc == OK)
-		rc = scan_keys_add_groups(keys, &groups);
+	if (is_partial) {
+		put_changes(&groups, t, table.own);
+	} else if (t->n_filters == 0) {
+		buf_put_u32(&groups, sizeof table.own);
+		buf_put_u64(&groups, table.own);
+	}
+	for (size_t i = 0; i < t->n_ranges; i++) {
+		const struct column_range *r = &t->ranges[i];
+		const uint64_t column = mark_of_column(
+			table.own, t->table->columns[r->column].name);
+
+		scan_put_range(&groups, mark_of_ordinal(column, r->low),
+			       mark_of_ordinal(column, r->high));
+		unknown[SHAPE_BITS + 2 + i] = column;
+	}
+	rc = scan_keys_add_groups(keys, &groups);
 	if (rc != OK)
 		return rc;
 	row_marks_shape(table.own, t->table, true, unknown);
 	unknown[SHAPE_BITS] = mark_about_table(table.own, MARK_UNDESCRIBED);
 	unknown[SHAPE_BITS + 1] = table.seata;
 	return scan_keys_add_any(keys, unknown, ARRAY_LEN(unknown));
-}
-
-int table_scan_add(struct lock_keys *keys, const struct scanned_table *t)
-{
-	return t->n_filters > 0 ? add_filtered(keys, t)
-				: scan_keys_add_table(keys, t->table->schema,
-						      t->table->name);
 }

@@ -9,6 +9,8 @@
 #include "rm-agent/at/text/scan.h"
 #include "sqlparse/traits.h"
 
+#define BUSY_TABLE_MS 10000
+
 int treaty_at_wait_keys(struct treaty_at *at, bool on)
 {
 	if (!at)
@@ -294,8 +296,34 @@ struct read_attempt {
 	uint64_t began_us;
 	bool had_begun;
 	struct statement_check check;
-	bool is_stale; /* its transaction's snapshot rules out a repeat */
+	bool is_stale;       /* its transaction's snapshot rules out a repeat */
+	bool was_too_coarse; /* its check has decided nothing */
 };
+
+/* It waits for nobody, because the holders that it meets may have other rows. */
+static int check_coarsely(struct work *w, struct at_wait *wait,
+			  struct read_attempt *a)
+{
+	struct agent_conflict c = { 0 };
+	const int rc = check_kept_keys(wait, 0, &c);
+	bool is_stale = true;
+
+	if (rc != OK && rc != E_LIMIT && !c.holder[0])
+		return at_fail_conflict(w->at, rc, &c);
+	if (rc == OK && c.knows_scans &&
+	    undo_precedes(wait, a->began_us, a->had_begun)) {
+		const int known = check_snapshot(w, wait, true, &is_stale);
+
+		if (known != OK || !is_stale)
+			return known;
+	}
+	for (size_t i = 0; i < BUSY_TABLE_SLOTS; i++)
+		if (a->check.coarse_slots >> i & 1)
+			w->at->waits.busy_until_ms[i] =
+				clock_ms() + BUSY_TABLE_MS;
+	a->was_too_coarse = true;
+	return E_AGAIN;
+}
 
 /* SQLite's open read may keep every writer from committing, so it ends before a wait. */
 static int await_read(struct work *w, struct at_wait *wait, struct key_wait *k,
@@ -328,6 +356,8 @@ static int check_read(struct work *w, struct at_wait *wait, struct key_wait *k,
 	a->is_stale = rc == E_AGAIN;
 	if (rc != OK || at->local.n_keys == 0)
 		return rc;
+	if (a->check.coarse_slots)
+		return check_coarsely(w, wait, a);
 	k->has_scan = a->check.has_scan;
 	rc = await_read(w, wait, k, &c);
 	if (rc == E_CONFLICT && lock_rows_nowait(w->st))
@@ -360,11 +390,20 @@ static bool is_about_rows(const struct work *w)
 	return db_error(db)->class == DB_DATA || db_state(db) == DB_BUSY;
 }
 
+bool wait_keys_may_repeat(const struct work *w)
+{
+	static const char *const declare[] = { "DECLARE", NULL };
+
+	return w->st->n_into == 0 && w->st->kind != SQL_SESSION &&
+	       !glance_starts(sql_text(w->script, w->st->span), declare) &&
+	       !(work_traits(w, w->st->span) &
+		 (SQL_IRREVERSIBLE | SQL_SETS_VARIABLE | SQL_WRITES));
+}
+
 int wait_keys_read(struct work *w, int (*run)(struct work *w))
 {
 	struct treaty_at *at = w->at;
 	const struct read_waits *state = &at->waits;
-	static const char *const declare[] = { "DECLARE", NULL };
 	const struct work fresh = *w;
 	struct at_wait wait = {
 		.at = at, .tx = w->tx, .reads = true, .began_ms = clock_ms()
@@ -373,8 +412,7 @@ int wait_keys_read(struct work *w, int (*run)(struct work *w))
 			      .has_row_locks = local_is_open(at) &&
 					       (state->has_row_locks ||
 						at->server->single_writer) };
-	const unsigned effects =
-		SQL_IRREVERSIBLE | SQL_SETS_VARIABLE | SQL_WRITES;
+	bool may_be_coarse = w->st->kind == SQL_READ;
 	int rc = home_enter(at, w->tx);
 
 	for (size_t i = 0; w->run->elsewhere && i < w->st->n_reads; i++)
@@ -385,7 +423,9 @@ int wait_keys_read(struct work *w, int (*run)(struct work *w))
 		return rc;
 	for (;;) {
 		struct read_attempt a = { .had_begun = has_begun(at, w->tx),
-					  .began_us = clock_us() };
+					  .began_us = clock_us(),
+					  .check.may_be_coarse =
+						  may_be_coarse };
 		int answer;
 
 		at_error_clear(at);
@@ -404,13 +444,13 @@ int wait_keys_read(struct work *w, int (*run)(struct work *w))
 			return answer;
 		w->run->drop(w->run);
 		w->run->result.native = false;
+		may_be_coarse = false;
+		if (a.was_too_coarse)
+			continue;
 		/* An undo that is under way may need this transaction's rows. */
 		if (rc != E_AGAIN || a.is_stale ||
 		    (k.has_row_locks && at->error.holder[0]) ||
-		    wait_left_ms(&wait, &k) == 0 || w->st->n_into > 0 ||
-		    w->st->kind == SQL_SESSION ||
-		    glance_starts(sql_text(w->script, w->st->span), declare) ||
-		    (work_traits(w, w->st->span) & effects))
+		    wait_left_ms(&wait, &k) == 0 || !wait_keys_may_repeat(w))
 			break;
 		clock_sleep_ms(1 + (clock_ms() - wait.began_ms) / 50);
 	}

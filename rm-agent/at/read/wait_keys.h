@@ -28,13 +28,16 @@
 
 #include "rm-agent/at/image/work.h"
 
-/* What a statement's check covers. All zero before it runs. */
+/* What a statement's check covers. */
 struct statement_check {
 	struct bytes *early_keys; /* in at->call_arena */
 	size_t n_early_keys;
 	bool has_scan, is_wide, is_hidden; /* as in mysql/scans.h */
 	/* A write has failed for a duplicate key, and neither it nor the error tells the value. */
 	bool is_unnamed;
+	bool may_be_coarse; /* set by the caller, at a plain read's first run */
+	/* A bit for each slot of read_waits.busy_until_ms whose table has got a coarse scan. */
+	uint32_t coarse_slots;
 };
 
 /* The serial of the bound global transaction if the coordinator has begun it, else 0. */
@@ -47,6 +50,8 @@ void wait_keys_note(struct treaty_at *at, enum backend_note note);
 /* Notes a text that is about to run, and sets at->names_keys. It may read the catalog. */
 MUST_CHECK int wait_keys_admit(struct treaty_at *at,
 			       const struct sql_script *script);
+/* False if a second run of the read could change something, or be noticed. */
+bool wait_keys_may_repeat(const struct work *w);
 /* Runs a read of tables by `run`, which must hold the result back; perhaps several times. */
 MUST_CHECK int wait_keys_read(struct work *w, int (*run)(struct work *w));
 /* backend.check_named_keys. After a failure the caller must take the write back. E_AGAIN, or a

@@ -24,6 +24,14 @@ bool row_marks_cover(enum dialect dialect, const struct column *c);
 bool row_marks_value(enum dialect dialect, const struct column *c,
 		     uint64_t column, struct value v, uint64_t *out);
 
+/* Whether writers mark the rank of the column's values: MySQL's integers, decimals, dates and
+ * DATETIME. A TIMESTAMP's rank would depend on the session's zone. */
+bool row_marks_are_ordered(enum dialect dialect, const struct column *c);
+/* For such a column: a row that is not below `v` has an ordinal of at least *low, and one that is not
+ * above it has at most *high. False if that is not known. */
+bool row_marks_ordinals(const struct column *c, struct value v, int64_t *low,
+			int64_t *high);
+
 /* Appends the marks of all images, or none if there are too many. `k` is from local_lock_keys(). */
 void row_marks_put(struct buf *out, const struct lock_keys *k,
 		   const struct record *r);

@@ -405,6 +405,42 @@ static void add_array(struct equalities *e, size_t column, size_t column_end,
 		e->items[e->n - 1].is_array = true;
 }
 
+static bool read_bound(struct equalities *e, size_t column, size_t column_end,
+		       size_t value, size_t value_end, struct column_bound *out)
+{
+	return read_own_column(e, column, column_end, &out->value.column) &&
+	       read_constant(e, value, value_end, &out->value);
+}
+
+static void add_comparison(struct equalities *e, size_t from, size_t to)
+{
+	const size_t sign = find_outermost(e, from, to, "< <= > >=");
+	struct column_bound b = { .is_low = is_word_at(e, sign, "> >=") };
+
+	if (sign == to || e->n_bounds == COLUMN_BOUNDS_MAX)
+		return;
+	if (!read_bound(e, from, sign, sign + 1, to, &b)) {
+		b.is_low = !b.is_low;
+		if (!read_bound(e, sign + 1, to, from, sign, &b))
+			return;
+	}
+	e->bounds[e->n_bounds++] = b;
+}
+
+/* Unless both ends are constants, an operator behind the second may negate the whole. */
+static void add_between(struct equalities *e, size_t from, size_t between,
+			size_t middle, size_t to)
+{
+	struct column_bound low = { .is_low = true }, high = { 0 };
+
+	if (e->n_bounds + 2 <= COLUMN_BOUNDS_MAX &&
+	    read_bound(e, from, between, between + 1, middle, &low) &&
+	    read_bound(e, from, between, middle + 1, to, &high)) {
+		e->bounds[e->n_bounds++] = low;
+		e->bounds[e->n_bounds++] = high;
+	}
+}
+
 static void add_conditions(struct equalities *e, size_t from, size_t to)
 {
 	if (find_outermost(e, from, to, spelled(e, "OR XOR ||", "OR")) < to)
@@ -414,6 +450,15 @@ static void add_conditions(struct equalities *e, size_t from, size_t to)
 		size_t sign;
 
 		end = find_outermost(e, from, to, spelled(e, "AND &&", "AND"));
+		sign = find_outermost(e, from, end, "BETWEEN");
+		if (sign < end && end < to) {
+			const size_t middle = end;
+
+			end = find_outermost(e, middle + 1, to,
+					     spelled(e, "AND &&", "AND"));
+			add_between(e, from, sign, middle, end);
+			continue;
+		}
 		sign = find_outermost(e, from, end,
 				      spelled(e, "= <=> IN", "= == IN"));
 		if (is_bracketed(e, from, end)) {
@@ -436,6 +481,8 @@ static void add_conditions(struct equalities *e, size_t from, size_t to)
 		} else if (kind_at(e, sign + 1) == T_LEFT && sign < end &&
 			   read_own_column(e, from, sign, &column)) {
 			add_join(e, column, sign + 1, end);
+		} else {
+			add_comparison(e, from, end);
 		}
 	}
 }
@@ -471,7 +518,7 @@ void equalities_find(struct equalities *e, const struct sql_table *table)
 {
 	size_t where, end;
 
-	e->n = e->n_joins = 0;
+	e->n = e->n_joins = e->n_bounds = 0;
 	if (e->error != OK)
 		return;
 	e->table = qualifier_of(table);

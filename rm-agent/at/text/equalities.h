@@ -4,7 +4,8 @@
 /*
  * Finds the values with which a statement compares a table's columns: by =, <=>, IN or = ANY,
  * also as rows, under AND in the WHERE of the table's own query. Unlike sql_statement.equals,
- * it covers subqueries, and literals with an introducer.
+ * it covers subqueries, and literals with an introducer. It also finds the bounds that <, >, <=,
+ * >= and BETWEEN set there.
  *
  * Pure.
  */
@@ -31,7 +32,14 @@ struct column_join {
 	const struct sql_table *other_table;
 };
 
-#define COLUMN_JOINS_MAX 4
+/* The column is not below the value, or not above it. */
+struct column_bound {
+	struct equality value;
+	bool is_low;
+};
+
+#define COLUMN_JOINS_MAX  4
+#define COLUMN_BOUNDS_MAX 8
 
 struct equalities {
 	const struct sql_statement *st;
@@ -44,6 +52,8 @@ struct equalities {
 	size_t n;
 	struct column_join joins[COLUMN_JOINS_MAX];
 	size_t n_joins;
+	struct column_bound bounds[COLUMN_BOUNDS_MAX];
+	size_t n_bounds;
 	int error; /* OK or E_NOMEM, after any call */
 };
 
@@ -51,7 +61,7 @@ struct equalities {
 void equalities_init(struct equalities *e, const struct sql_statement *st,
 		     const struct sql_options *options, struct arena *arena);
 void equalities_fini(struct equalities *e);
-/* Replaces .items and .joins by those of one of the statement's tables, in the order of the text. */
+/* Replaces .items, .joins and .bounds by those of one of the statement's tables, in the order of the text. */
 void equalities_find(struct equalities *e, const struct sql_table *table);
 /* After that, adds those in the ON of each JOIN whose result needs no other row of the table. */
 void equalities_add_joins(struct equalities *e, const struct sql_table *table);

@@ -21,19 +21,25 @@ static void sort_marks(struct lock_marks *m)
 	}
 }
 
-static bool has_mark(const uint64_t *sorted, size_t n, uint64_t mark)
+static bool has_mark_between(const uint64_t *sorted, size_t n, uint64_t first,
+			     uint64_t last)
 {
 	size_t low = 0, high = n;
 
 	while (low < high) {
 		const size_t middle = (low + high) / 2;
 
-		if (sorted[middle] < mark)
+		if (sorted[middle] < first)
 			low = middle + 1;
 		else
 			high = middle;
 	}
-	return low < n && sorted[low] == mark;
+	return low < n && sorted[low] <= last;
+}
+
+static bool has_mark(const uint64_t *sorted, size_t n, uint64_t mark)
+{
+	return has_mark_between(sorted, n, mark, mark);
 }
 
 /* Such a table has one constraint, on "*". */
@@ -150,8 +156,10 @@ void mark_summary_claim(struct mark_summary *s, struct lock_marks *m)
 		list_append(&s->claimed, &m->node);
 	}
 	for (size_t i = 0; m && i < m->n; i++) {
-		s->n_held[m->sorted[i] % UNDO_TIME_SLOTS]++;
-		s->n_held[(m->sorted[i] >> 32) % UNDO_TIME_SLOTS]++;
+		const uint64_t hash = mark_hash(m->sorted[i]);
+
+		s->n_held[hash % UNDO_TIME_SLOTS]++;
+		s->n_held[(hash >> 32) % UNDO_TIME_SLOTS]++;
 	}
 }
 
@@ -161,19 +169,24 @@ void mark_summary_release(struct mark_summary *s, struct lock_marks *m,
 	if (m)
 		list_remove(&m->node);
 	for (size_t i = 0; m && i < m->n; i++) {
-		REQUIRE(s->n_held[m->sorted[i] % UNDO_TIME_SLOTS] > 0);
-		s->n_held[m->sorted[i] % UNDO_TIME_SLOTS]--;
-		s->n_held[(m->sorted[i] >> 32) % UNDO_TIME_SLOTS]--;
+		const uint64_t hash = mark_hash(m->sorted[i]);
+
+		REQUIRE(s->n_held[hash % UNDO_TIME_SLOTS] > 0);
+		s->n_held[hash % UNDO_TIME_SLOTS]--;
+		s->n_held[(hash >> 32) % UNDO_TIME_SLOTS]--;
 		if (undone_us > 0)
-			time_slots_set(s->undo_us, m->sorted[i], undone_us);
+			time_slots_set(s->undo_us, hash, undone_us);
 	}
 }
 
 bool lock_marks_meet(const struct lock_marks *m, struct reader groups)
 {
-	struct reader group;
+	struct reader group, ranges = groups;
 	bool meets = m != NULL;
+	uint64_t low, high;
 
+	while (meets && scan_next_range(&ranges, &low, &high))
+		meets = has_mark_between(m->sorted, m->n, low, high);
 	while (meets && scan_next_group(&groups, &group)) {
 		uint64_t mark;
 
@@ -189,11 +202,11 @@ bool mark_summary_may_meet(const struct mark_summary *s, struct reader groups)
 	bool may = true;
 
 	while (may && scan_next_group(&groups, &group)) {
-		uint64_t mark;
+		uint64_t hash;
 
-		for (may = false; !may && scan_next_mark(&group, &mark);)
-			may = s->n_held[mark % UNDO_TIME_SLOTS] > 0 &&
-			      s->n_held[(mark >> 32) % UNDO_TIME_SLOTS] > 0;
+		for (may = false; !may && scan_next_hash(&group, &hash);)
+			may = s->n_held[hash % UNDO_TIME_SLOTS] > 0 &&
+			      s->n_held[(hash >> 32) % UNDO_TIME_SLOTS] > 0;
 	}
 	return may;
 }
@@ -206,11 +219,11 @@ uint64_t mark_summary_undo_us(const struct mark_summary *s,
 	struct reader group;
 
 	while (scan_next_group(&groups, &group)) {
-		uint64_t mark, last_us = 0;
+		uint64_t hash, last_us = 0;
 
-		while (scan_next_mark(&group, &mark))
-			if (time_slots_get(s->undo_us, mark) > last_us)
-				last_us = time_slots_get(s->undo_us, mark);
+		while (scan_next_hash(&group, &hash))
+			if (time_slots_get(s->undo_us, hash) > last_us)
+				last_us = time_slots_get(s->undo_us, hash);
 		oldest_us = last_us < oldest_us ? last_us : oldest_us;
 	}
 	return oldest_us == UINT64_MAX ? 0 : oldest_us;

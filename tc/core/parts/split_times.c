@@ -24,7 +24,8 @@ static void note_keys(uint64_t slots[2][UNDO_TIME_SLOTS],
 	for (size_t i = 0; i < set->n - set->n_shared; i++)
 		time_slots_set(slots[0], key_hash(set, i), now_us);
 	for (size_t i = 0; set->marks && i < set->marks->n; i++)
-		time_slots_set(slots[1], set->marks->sorted[i], now_us);
+		time_slots_set(slots[1], mark_hash(set->marks->sorted[i]),
+			       now_us);
 }
 
 /* The hashes that stand for the keys of a set. */
@@ -44,13 +45,13 @@ static struct reader quietest_group(const struct split_times *t,
 
 	while (scan_next_group(&groups, &group)) {
 		struct reader rest = group;
-		uint64_t mark, last_us = 0;
+		uint64_t hash, last_us = 0;
 
-		while (scan_next_mark(&rest, &mark)) {
+		while (scan_next_hash(&rest, &hash)) {
 			const uint64_t early_us =
-				time_of(t->early_us, mark | MARK_BIT);
+				time_of(t->early_us, hash | MARK_BIT);
 			const uint64_t late_us =
-				time_of(t->late_us, mark | MARK_BIT);
+				time_of(t->late_us, hash | MARK_BIT);
 
 			last_us = early_us > last_us ? early_us : last_us;
 			last_us = late_us > last_us ? late_us : last_us;
@@ -67,7 +68,7 @@ static bool next_hash(struct read_hashes *h, uint64_t *hash)
 {
 	struct reader groups;
 
-	while (!scan_next_mark(&h->marks, hash)) {
+	while (!scan_next_hash(&h->marks, hash)) {
 		if (h->next == h->set->n)
 			return false;
 		if (!scan_key_parse(h->set->keys[h->next++], &groups)) {
@@ -85,11 +86,12 @@ void split_times_note(struct split_times *t, const struct lock_set *early,
 {
 	note_keys(t->early_us, early, now_us);
 	note_keys(t->late_us, late, now_us);
-	for (size_t i = 0; late->marks && i < late->marks->n; i++)
-		if (time_slots_get(t->early_us[1], late->marks->sorted[i]) ==
-		    now_us)
-			time_slots_set(t->twice_us, late->marks->sorted[i],
-				       now_us);
+	for (size_t i = 0; late->marks && i < late->marks->n; i++) {
+		const uint64_t hash = mark_hash(late->marks->sorted[i]);
+
+		if (time_slots_get(t->early_us[1], hash) == now_us)
+			time_slots_set(t->twice_us, hash, now_us);
+	}
 }
 
 static void remember_key(struct read_keys *read, uint64_t hash,

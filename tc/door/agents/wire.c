@@ -230,6 +230,7 @@ struct msg msg_of_reply(const struct reply *r)
 		.has_sibling = r->has_sibling,
 		.undo_age_us = r->undo_age_us,
 		.undo_precedes_begin = r->undo_precedes_begin,
+		.knows_scans = r->undo_age_us != 0,
 		.text = r->text,
 		.detail = r->detail,
 		.name = r->name,

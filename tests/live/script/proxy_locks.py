@@ -510,6 +510,101 @@ def a_scan_waits_only_for_rows_that_it_may_use(db: Database) -> None:
         check_equal("never the state between two branches", answer.result().values, ["2"])
 
 
+def a_scan_is_narrowed_by_ranges_and_columns(db: Database) -> None:
+    """The server's own answers are the oracle, as above. Each change also lists reads that must not wait."""
+    if db.kind == PG:
+        return
+    db.admin.run(
+        "CREATE TABLE stay (id int PRIMARY KEY, n int, big bigint, fee decimal(30, 20), day date, at datetime(6),"
+        " seen timestamp NULL, `No``te` text, twice int AS (2 * n))",
+        "INSERT INTO stay (id, n, big, fee, day, at, seen) VALUES"
+        " (1, -5, 1, 4.99999999999999999999, '2027-01-31', '2027-02-01 00:00:00', '2027-01-01 00:00:00'),"
+        " (2, 50, 9007199254740993, 70, '2027-06-01', '2027-06-01 12:00:00', '2027-06-01 00:00:00')",
+    )
+    first = [
+        "n < 0",
+        "-5 >= n",
+        "n BETWEEN -5 AND 5 AND id > 0",
+        "n <= -4.5",
+        "big < '2'",
+        "fee < 5",
+        "fee BETWEEN '5' AND 6e0 AND fee < 9",
+        "fee IN (1, 4.99999999999999999999)",
+        "day = '2027-01-31'",
+        "day <= DATE '2027-02-01'",
+        "day BETWEEN '2027-01-31 00:00:00' AND '2027-01-31 23:59:59.999999'",
+        "at <= '2027-01-31 23:59:59.999999999'",
+        "at >= '2027-02-01' AND at < '2027-02-02'",
+    ]
+    second = ["n >= 50", "big = 9007199254740993", "big > 9007199254740992", "fee > 69.5", "at > '2027-03-01'"]
+    unclear = [
+        "n BETWEEN 40 AND 60 IS FALSE",
+        "n NOT BETWEEN 40 AND 60",
+        "n BETWEEN 40 AND 60 = 0",
+        "NOT n > 0",
+        "n > 0 IS FALSE",
+        "n > 0 OR id = 1",
+        "n <> 50",
+        "n > 3 - 9",
+        "day < 20270201",
+        "day < '2027-2-1'",
+        "at > '2027-02-01 05:00:00+09:00'",
+        "seen < '2027-02-01'",
+    ]
+    first, second, unclear = ([f"SELECT COUNT(*) FROM stay WHERE {c}" for c in cs] for cs in (first, second, unclear))
+    columns = [
+        "SELECT SUM(n) FROM stay",
+        "SELECT SUM(twice) FROM stay",
+        "SELECT MAX(s.`no``TE`) FROM stay s",
+        "SELECT MAX(`No``te`) FROM (SELECT * FROM stay) s",
+        "SELECT COUNT(*) FROM stay NATURAL JOIN (SELECT 50 n) s",
+        "SELECT SUM(_rowid) FROM stay",
+    ]
+    changes = {
+        "DELETE FROM stay WHERE id = 1": second,
+        "DELETE FROM stay WHERE id = 2": first,
+        "UPDATE stay SET n = 7, big = 7, fee = 20, day = '2027-03-01', at = '2027-02-15' WHERE id = 1": second,
+        "UPDATE stay SET n = -5, big = 1, fee = 1, day = '2027-01-31', at = '2027-02-01' WHERE id = 2": [],
+        "INSERT IGNORE INTO stay (id, day, at) VALUES (3, '0000-00-00', '1900-01-01')": second,
+        "UPDATE stay SET `No``te` = 'x'": first + second + unclear + columns[:1],
+        "UPDATE stay SET n = 1": columns[2:3],
+    }
+    before = {read: db.admin.run(read) for read in first + second + unclear + columns}
+    for change, unaffected in changes.items():
+        with block(db.holder, change) as holder, block(reader := Session(MY, instant.dsn[MY])):
+            for read, committed in before.items():
+                got = reader.ask(read)
+                if read in unaffected or (db.admin.run(read) == committed and not got.error):
+                    check_equal(f"{read} beside {change}", got, (None, "", committed))
+                else:
+                    check(f"{read} beside {change}", got.error in CONFLICTS and holder in got.message, got)
+
+
+def a_join_with_a_quiet_table_takes_no_further_query(db: Database) -> None:
+    if db.kind == PG:
+        return
+    db.admin.run(
+        "CREATE TABLE ware (id int PRIMARY KEY, price int, stock int)",
+        "CREATE TABLE basket (id int PRIMARY KEY, token varchar(9) UNIQUE, ware int)",
+        "INSERT INTO ware VALUES (1, 10, 5), (2, 20, 5)",
+        "INSERT INTO basket VALUES (1, 'a', 1)",
+    )
+    read = "SELECT w.price FROM basket b JOIN ware w ON w.id = b.ware WHERE b.token = 'a'"
+
+    def count_lookups(reader: Session) -> int:
+        def executed() -> int:
+            return int(reader.client.query("SHOW SESSION STATUS LIKE 'Com_stmt_execute'").rows[0][1])
+
+        before = executed()
+        check_equal(read, reader.run(read), ["10"])
+        return executed() - before
+
+    for change, is_quiet in ("UPDATE ware SET stock = 4", True), ("UPDATE ware SET price = 0 WHERE id = 2", False):
+        with block(db.holder, change), block(reader := Session(MY, instant.dsn[MY])):
+            # The others may also have checked the catalog.
+            check_equal(f"none beside {change}", min(count_lookups(reader) for _ in range(5)) == 0, is_quiet)
+
+
 def no_kind_of_read_shows_an_undecided_row(db: Database) -> None:
     """Each change is rolled back, so each read must give what it gave before, or a conflict."""
     if db.kind == PG:
@@ -656,6 +751,8 @@ def a_scan_of_a_busy_table_does_not_starve(db: Database) -> None:
 
 CASES = [
     a_scan_waits_only_for_rows_that_it_may_use,
+    a_scan_is_narrowed_by_ranges_and_columns,
+    a_join_with_a_quiet_table_takes_no_further_query,
     no_kind_of_read_shows_an_undecided_row,
     no_read_of_postgresql_shows_an_undecided_row,
     a_scan_of_a_busy_table_does_not_starve,

@@ -234,6 +234,11 @@ static struct sql_statement *add_statement(struct parser *p)
 	return &items[s->n_statements++];
 }
 
+const struct tokens *tokens_of_script(const struct sql_script *script)
+{
+	return &script->tokens->cut;
+}
+
 /* The statement of the tokens [from, to). */
 static bool one_statement(struct parser *p, size_t from, size_t to)
 {

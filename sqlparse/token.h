@@ -58,6 +58,9 @@ MUST_CHECK int tokens_cut(struct tokens *t, const struct mem *mem,
 			  const struct sql_options *options, struct bytes text);
 void tokens_fini(struct tokens *t);
 
+/* Those that the parser has cut from the script's text. They live as long as the script. */
+const struct tokens *tokens_of_script(const struct sql_script *script);
+
 /* The first token that does not start before `at`. */
 size_t tokens_find(const struct tokens *cut, size_t at);
 

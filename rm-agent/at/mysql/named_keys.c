@@ -601,7 +601,6 @@ int named_keys_collect_early(const struct work *statement,
 	check->early_keys = keys.keys;
 	check->n_early_keys = keys.n;
 	lock_keys_fini(&keys);
-	equalities_fini(&e);
 	return rc;
 }
 
@@ -683,6 +682,5 @@ int named_keys_collect(const struct work *statement, uint64_t n_locked,
 	if (rc == OK && local_keep_keys(at, &keys) != OK)
 		rc = at_no_memory(at);
 	lock_keys_fini(&keys);
-	equalities_fini(&e);
 	return rc;
 }

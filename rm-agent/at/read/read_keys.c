@@ -85,7 +85,6 @@ static int add_read_tables(struct work *w, uint64_t n_locked,
 		if (table->name.text.len > 0)
 			rc = add_read_table(w, &e, table, n_locked, out);
 	}
-	equalities_fini(&e);
 	return rc;
 }
 
@@ -162,7 +161,6 @@ static int add_duplicate_scan(const struct work *statement,
 			&e.items[e.n]);
 	}
 	rc = is_known ? table_scan_filter_by_constants(&scan, &w, &e) : OK;
-	equalities_fini(&e);
 	return rc == OK ? table_scan_add(keys, &scan) : rc;
 }
 

@@ -11,17 +11,10 @@ void equalities_init(struct equalities *e, const struct sql_statement *st,
 	*e = (struct equalities){ .st = st,
 				  .options = options,
 				  .arena = arena };
-	e->error = scan_init_as(&e->scan, st->script->dialect, options,
-				st->script->text);
+	e->scan.sql = st->script->text;
+	e->scan.all = *tokens_of_script(st->script);
 	e->scan.t = e->scan.all.items;
-	if (e->error == OK)
-		e->scan.n =
-			tokens_find(&e->scan.all, st->span.at + st->span.len);
-}
-
-void equalities_fini(struct equalities *e)
-{
-	scan_fini(&e->scan);
+	e->scan.n = tokens_find(&e->scan.all, st->span.at + st->span.len);
 }
 
 static enum token_kind kind_at(const struct equalities *e, size_t i)

@@ -45,7 +45,7 @@ struct equalities {
 	const struct sql_statement *st;
 	const struct sql_options *options;
 	struct arena *arena;
-	struct scan scan;
+	struct scan scan;     /* it borrows the script's tokens */
 	struct bytes table;   /* as the statement calls it */
 	bool needs_qualifier; /* an unqualified column may be another table's */
 	struct equality *items;
@@ -57,10 +57,9 @@ struct equalities {
 	int error; /* OK or E_NOMEM, after any call */
 };
 
-/* Results live in the arena. Call equalities_fini() also after an error. */
+/* Results live in the arena. */
 void equalities_init(struct equalities *e, const struct sql_statement *st,
 		     const struct sql_options *options, struct arena *arena);
-void equalities_fini(struct equalities *e);
 /* Replaces .items, .joins and .bounds by those of one of the statement's tables, in the order of the text. */
 void equalities_find(struct equalities *e, const struct sql_table *table);
 /* After that, adds those in the ON of each JOIN whose result needs no other row of the table. */

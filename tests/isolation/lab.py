@@ -1,5 +1,6 @@
 """A coordinator, and databases that are set up as the checklist says. The arguments are BUILD_DIR and the kind."""
 
+import itertools
 import os
 import random
 import sys
@@ -40,7 +41,7 @@ if KIND == "postgresql":
 
 
 class Database:
-    """`admin` runs SQL past Treaty, and returns rows of texts."""
+    """`admin` runs SQL past Treaty, and returns rows of texts. On MySQL, connections alternate between two proxies."""
 
     def __init__(self, name, schema):
         self.engines, self.lock = {}, threading.Lock()
@@ -50,7 +51,7 @@ class Database:
         env, cli = {"PATH": world.build + "/bin" + os.pathsep + os.environ["PATH"]}, world.build + "/bin/treaty"
         if KIND == "postgresql":
             self.admin(";\n".join(["SET ROLE shop", *schema, "RESET ROLE", "ANALYZE"]))
-            self.url = f"postgresql+psycopg://shop@{urlsplit(server).netloc.partition('@')[2]}/{name}"
+            urls = [f"postgresql+psycopg://shop@{urlsplit(server).netloc.partition('@')[2]}/{name}"]
             options = "--grant", "agent", "--service-role", "shop", *native_options(cli)
             output(cli, "at", "install", self.admin.url, *options, env=env)
             url = self.admin.url.replace("treaty@", "agent@")
@@ -58,19 +59,23 @@ class Database:
             until("the agent is ready", lambda: "agent ready" in agent.log_text())
         else:
             self.admin(";\n".join(schema))
-            port = free_port()
-            self.url = f"mysql+pymysql://treaty:treaty@127.0.0.1:{port}/{name}"
-            options = ["--listen", f"mysql://127.0.0.1:{port}", "--database", self.admin.url, "--application", name]
-            options += ["--coordinator", world.tc.address]
-            Process([cli, "proxy", *options], log, env).start().listening(port)
+            urls = []
+            for number in range(2):
+                port = free_port()
+                urls.append(f"mysql+pymysql://treaty:treaty@127.0.0.1:{port}/{name}")
+                options = ["--listen", f"mysql://127.0.0.1:{port}", "--database", self.admin.url, "--application", name]
+                options += ["--coordinator", world.tc.address]
+                Process([cli, "proxy", *options], f"{log}.{number}", env).start().listening(port)
+        self.urls = itertools.cycle(urls)
 
     def connect(self, isolation=None):
         with self.lock:
-            if isolation not in self.engines:
+            key = url, _ = next(self.urls), isolation
+            if key not in self.engines:
                 options = {"isolation_level": isolation} if isolation else {}
-                self.engines[isolation] = sqlalchemy.create_engine(self.url, pool_size=20, **options)
-                treaty.sqlalchemy.install(self.engines[isolation])
-        return self.engines[isolation].connect()
+                self.engines[key] = sqlalchemy.create_engine(url, pool_size=20, **options)
+                treaty.sqlalchemy.install(self.engines[key])
+        return self.engines[key].connect()
 
 
 def query(connection, text):

@@ -845,7 +845,7 @@ static int refuse_unknown_tables(struct work *w)
 		if (lockers[q].n_locked == 0)
 			return at_fail(
 				w->at, E_UNSUPPORTED,
-				"refused: the locking clause covers a derived table or a set operation; lock the rows in a separate SELECT, or name the tables with FOR UPDATE OF");
+				"refused: the locking clause covers a derived table or a set operation; lock the rows in a separate SELECT, or, except on MariaDB, name the tables with FOR UPDATE OF");
 		for (size_t i = 0; i < lockers[q].n_locked; i++)
 			if (lockers[q].locked[i].renames_columns)
 				return at_fail(

@@ -62,10 +62,11 @@ static bool names_one_value(const struct work *w, size_t column,
 static int combine_values(const struct work *w, const struct equalities *e,
 			  struct named_key *k)
 {
+	const size_t n_columns = k->n_columns;
 	const struct equality **given[KEY_PARTS_MAX];
 	size_t n[KEY_PARTS_MAX] = { 0 }, step[KEY_PARTS_MAX], total = 1;
 
-	for (size_t c = 0; c < k->n_columns; c++) {
+	for (size_t c = 0; c < n_columns; c++) {
 		bool paired = false;
 
 		given[c] = arena_array(w->arena, e->n, sizeof(void *));
@@ -103,7 +104,7 @@ static int combine_values(const struct work *w, const struct equalities *e,
 	for (size_t i = 0; i < total; i++) {
 		struct value row[KEY_PARTS_MAX];
 
-		for (size_t c = 0; c < k->n_columns; c++)
+		for (size_t c = 0; c < n_columns; c++)
 			row[c] = named_key_value(w,
 						 given[c][i / step[c] % n[c]]);
 		named_key_add_row(k, row);
@@ -134,6 +135,32 @@ bool named_rows_may_query(const struct work *w)
 	       (!w->failed && state != DB_FAILED && state != DB_BUSY);
 }
 
+/* The proxy does not serve the connection's database, so no row there is undecided. But on MySQL
+ * a statement can also name another one. */
+static int pass_unserved(struct work *w, const struct sql_table *table)
+{
+	const struct bytes schema = table->schema.text;
+	struct treaty_at *at = w->at;
+	struct bytes home;
+	int rc;
+
+	at_error_clear(at);
+	if (at->dialect != DIALECT_MYSQL || schema.len == 0)
+		return OK;
+	rc = db_identity(at->db, w->arena, &home);
+	if (rc != OK)
+		return at_fail_db(at, rc, "asking which database it is");
+	if (home.len > schema.len &&
+	    home.data[home.len - schema.len - 1] == '/' &&
+	    sql_same_name(SQL_MYSQL, bytes_from(home, home.len - schema.len),
+			  schema))
+		return OK;
+	return at_fail(
+		at, E_UNSUPPORTED,
+		"refused: a read of %.*s.%.*s cannot wait for undecided rows, because this connection has selected none of the proxy's databases; select one, or read outside the global transaction",
+		SPAN(schema), SPAN(table->name.text));
+}
+
 int named_rows_load_target(struct work *w, const struct sql_table *table)
 {
 	struct treaty_at *at = w->at;
@@ -145,10 +172,8 @@ int named_rows_load_target(struct work *w, const struct sql_table *table)
 	if (table->name.text.len == 0 || is_system_table(w, table))
 		return OK;
 	rc = at_attach(at);
-	if (rc == E_UNSUPPORTED) { /* the proxy does not serve this database */
-		at_error_clear(at);
-		return OK;
-	}
+	if (rc == E_UNSUPPORTED)
+		return pass_unserved(w, table);
 	if (rc == OK && may_query && at->targets.unverified)
 		rc = at_verify_settings(at, &same);
 	if (rc != OK)

@@ -39,6 +39,8 @@ bool row_marks_cover(enum dialect dialect, const struct column *c)
 	if (dialect == DIALECT_POSTGRES)
 		return c->class == VALUE_INT || c->class == VALUE_TEXT ||
 		       bytes_equal(c->type, BYTES("uuid"));
+	if (bytes_equal(c->type, BYTES("uuid"))) /* MariaDB's */
+		return true;
 	if (c->class == VALUE_INT) /* 27 equals the year 2027 */
 		return !bytes_starts(c->type, "year");
 	if (c->class == VALUE_BYTES)
@@ -82,14 +84,15 @@ static bool read_whole_part(struct bytes text, int64_t *out)
 static bool read_seconds(struct bytes text, int64_t *out)
 {
 	const char *end = text.len == strlen("2000-01-01") ? " 00:00:00Z" : "Z";
-	uint8_t instant[48];
+	char instant[48];
 	uint64_t ms;
 
-	if (text.len == 0 || text.len + strlen(end) > sizeof instant)
+	if (text.len == 0 || text.len + strlen(end) >= sizeof instant)
 		return false;
 	memcpy(instant, text.data, text.len);
-	memcpy(instant + text.len, end, strlen(end));
-	if (!instant_read((struct bytes){ instant, text.len + strlen(end) },
+	memcpy(instant + text.len, end, strlen(end) + 1);
+	if (!instant_read((struct bytes){ (const uint8_t *)instant,
+					  text.len + strlen(end) },
 			  &ms))
 		return false;
 	*out = (int64_t)(ms / 1000);
@@ -194,6 +197,11 @@ bool row_marks_value(enum dialect dialect, const struct column *c,
 	} else if (dialect != DIALECT_MYSQL) {
 		has_mark = (is_string || v.type == VALUE_OTHER) &&
 			   fold_string(v.data, folded, &text);
+	} else if (
+		c->class ==
+		VALUE_OTHER) { /* a UUID, with or without its hyphens; not as 16 bytes */
+		has_mark = (is_string || v.type == VALUE_OTHER) &&
+			   fold_string(v.data, folded, &text) && text.len == 32;
 	} else if (c->class == VALUE_TEXT) {
 		has_mark = is_string && fold_string(v.data, folded, &text);
 	} else { /* a text reaches the server in the session's character set */

@@ -18,7 +18,7 @@
 void row_marks_shape(uint64_t table, const struct table *t, bool are_others,
 		     uint64_t out[SHAPE_BITS]);
 
-/* Whether writers mark the column's values: integers, strings and byte strings. */
+/* Whether writers mark the column's values: integers, strings, byte strings and UUIDs. */
 bool row_marks_cover(enum dialect dialect, const struct column *c);
 /* `column` is from mark_of_column(). False if the value has no mark. */
 bool row_marks_value(enum dialect dialect, const struct column *c,

@@ -507,6 +507,23 @@ static bool renames_columns(const struct equalities *e,
 	       T_LEFT;
 }
 
+/* MySQL: if the token closes the brackets around a join, as in `a JOIN (b JOIN c ON …) ON …`, the
+ * one that opens them; else 0. */
+static size_t find_nested_join(const struct equalities *e, size_t right)
+{
+	size_t left = right, depth = 1;
+
+	if (e->st->script->dialect != SQL_MYSQL || kind_at(e, right) != T_RIGHT)
+		return 0;
+	while (depth > 0 && left > 0) {
+		depth += kind_at(e, --left) == T_RIGHT;
+		depth -= kind_at(e, left) == T_LEFT;
+	}
+	return find_outermost(e, left + 1, right, "SELECT TABLE") == right
+		       ? left
+		       : 0;
+}
+
 void equalities_find(struct equalities *e, const struct sql_table *table)
 {
 	size_t where, end;
@@ -515,9 +532,12 @@ void equalities_find(struct equalities *e, const struct sql_table *table)
 	if (e->error != OK)
 		return;
 	e->table = qualifier_of(table);
-	where = find_outermost(
-		e, tokens_find(&e->scan.all, table->span.at), e->scan.n,
-		spelled(e, "WHERE SELECT )", "WHERE SELECT CONFLICT )"));
+	where = tokens_find(&e->scan.all, table->span.at);
+	do
+		where = find_outermost(e, where + 1, e->scan.n,
+				       spelled(e, "WHERE SELECT )",
+					       "WHERE SELECT CONFLICT )"));
+	while (find_nested_join(e, where));
 	if (!is_word_at(e, where, "WHERE") || renames_columns(e, table))
 		return;
 	end = find_clause_end(e, where);
@@ -553,14 +573,11 @@ static size_t add_join_conditions(struct equalities *e, size_t on)
 	return end;
 }
 
-void equalities_add_joins(struct equalities *e, const struct sql_table *table)
+/* For the table or nested join from `start` to `i`. Returns the end of the joins that follow it. */
+static size_t add_joins_behind(struct equalities *e, size_t start, size_t i)
 {
-	const size_t start = tokens_find(&e->scan.all, table->span.at);
-	size_t i = tokens_find(&e->scan.all, table->span.at + table->span.len);
 	bool is_inner = false;
 
-	if (e->error != OK || renames_columns(e, table))
-		return;
 	/* A RIGHT JOIN keeps each of the table's rows, and a nested join may own the ON. */
 	if (is_word_at(e, start - 1, "JOIN") && is_word_at(e, i, "ON") &&
 	    !is_word_at(e, start - 2, "RIGHT FULL") &&
@@ -572,7 +589,7 @@ void equalities_add_joins(struct equalities *e, const struct sql_table *table)
 		i = find_outermost(e, i, e->scan.n,
 				   ") JOIN ON WHERE SELECT SET");
 		if (!is_word_at(e, i, "JOIN ON"))
-			break;
+			return i;
 		if (is_inner && is_word_at(e, i, "ON"))
 			(void)add_join_conditions(e, i);
 		is_inner = is_word_at(e, i, "JOIN") &&
@@ -580,5 +597,18 @@ void equalities_add_joins(struct equalities *e, const struct sql_table *table)
 				       "LEFT RIGHT FULL OUTER NATURAL FOR") &&
 			   !is_word_at(e, i - 2, "NATURAL");
 	}
+}
+
+void equalities_add_joins(struct equalities *e, const struct sql_table *table)
+{
+	size_t end, left;
+
+	if (e->error != OK || renames_columns(e, table))
+		return;
+	end = add_joins_behind(
+		e, tokens_find(&e->scan.all, table->span.at),
+		tokens_find(&e->scan.all, table->span.at + table->span.len));
+	while ((left = find_nested_join(e, end)) > 0)
+		end = add_joins_behind(e, left, end + 1);
 	e->needs_qualifier = false;
 }

@@ -1,6 +1,7 @@
 #include "tc/core/scan/scan.h"
 
 #include "base/hash.h"
+#include "base/lock_key.h"
 
 #define PAUSE_POLL_MS 20
 /* A scan that has passed may yet be too old for its statement, which then runs again at once. */
@@ -26,14 +27,55 @@ static void choose_key(const struct lock_set *set, struct scan_holder *h)
 			h->key = set->keys[i];
 }
 
+/* Each table that a statement scans has one of these two marks in some scan of its check. */
+static bool scans_table(const struct request *rq, uint64_t table)
+{
+	const uint64_t undescribed = mark_about_table(table, MARK_UNDESCRIBED);
+
+	for (size_t i = rq->n_lock_keys - rq->n_shared_keys;
+	     i < rq->n_lock_keys; i++) {
+		struct reader groups, group;
+		uint64_t mark;
+
+		if (!scan_key_parse(rq->lock_keys[i], &groups))
+			continue;
+		while (scan_next_group(&groups, &group))
+			while (scan_next_mark(&group, &mark))
+				if (mark == table || mark == undescribed)
+					return true;
+	}
+	return false;
+}
+
+/* A conflict names the key, so it should be of a table that the statement reads. */
+static void prefer_scanned_row(const struct lock_set *set,
+			       const struct request *rq, struct scan_holder *h)
+{
+	struct bytes resource, table, values, last = { 0 };
+
+	for (size_t i = 0; i < set->n - set->n_shared; i++) {
+		if (!lock_key_is_row(set->keys[i]) ||
+		    lock_key_parse(set->keys[i], &resource, &table, &values) !=
+			    OK ||
+		    bytes_equal(table, last))
+			continue;
+		last = table;
+		if (scans_table(rq, mark_of_table(resource, table))) {
+			h->key = set->keys[i];
+			return;
+		}
+	}
+}
+
 /* The newest holder probably ends last. One that rolls back comes first, because the check fails. */
 struct scan_holder scan_find_holder(const struct core *c, const struct gtx *g,
 				    const struct request *rq)
 {
+	const struct lock_set *held = NULL;
 	struct scan_holder found = { 0 };
 
 	for (size_t i = rq->n_lock_keys - rq->n_shared_keys;
-	     i < rq->n_lock_keys; i++) {
+	     i < rq->n_lock_keys && !found.is_closing; i++) {
 		struct reader groups;
 
 		if (!scan_key_parse(rq->lock_keys[i], &groups) ||
@@ -46,18 +88,20 @@ struct scan_holder scan_find_holder(const struct core *c, const struct gtx *g,
 				.scan = i, .is_closing = m->set->party->closing
 			};
 
-			if (m->serial >= rq->scan.horizon)
+			if (m->serial >= rq->scan.horizon || found.is_closing)
 				break;
 			if (m->set->party == &g->party ||
 			    !lock_marks_meet(m, groups))
 				continue;
 			choose_key(m->set, &h);
-			if (h.key.len > 0 && h.is_closing)
-				return h;
-			if (h.key.len > 0)
+			if (h.key.len > 0) {
 				found = h;
+				held = m->set;
+			}
 		}
 	}
+	if (held)
+		prefer_scanned_row(held, rq, &found);
 	return found;
 }
 

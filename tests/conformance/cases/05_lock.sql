@@ -174,7 +174,7 @@ SELECT (SELECT name FROM account WHERE id = acc FOR UPDATE) FROM other
 -- case: a locked sub-query beside the table
 -- on: postgresql mariadb
 -- expect: refused, select for update
--- because: refused: the locking clause covers a derived table or a set operation; lock the rows in a separate SELECT, or name the tables with FOR UPDATE OF
+-- because: refused: the locking clause covers a derived table or a set operation; lock the rows in a separate SELECT, or, except on MariaDB, name the tables with FOR UPDATE OF
 SELECT a.id FROM account a JOIN (SELECT acc FROM other) o ON o.acc = a.id FOR UPDATE
 
 -- group: `SELECT … FOR UPDATE` of a table without a key

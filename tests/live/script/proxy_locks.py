@@ -453,6 +453,8 @@ def a_scan_waits_only_for_rows_that_it_may_use(db: Database) -> None:
         "SELECT price FROM item WHERE id IN (SELECT DISTINCT item FROM trade WHERE buyer = 7) FOR UPDATE",
         "SELECT i.price FROM trade s JOIN item i ON i.id = s.item WHERE s.id = 1 FOR UPDATE",
         "SELECT (SELECT COUNT(*) FROM trade s WHERE s.item = i.id) FROM item i WHERE i.id = 1 AND price > 0",
+        "SELECT SUM(price + s.n) FROM trade t LEFT JOIN (trade s JOIN item i ON i.id = s.item) ON t.id = s.id WHERE t.id = 1",
+        "SELECT SUM(price + n) FROM ((trade s JOIN item i ON i.id = s.item)) WHERE buyer = 7",
     ]
     others = [
         "SELECT SUM(n) FROM trade",
@@ -470,6 +472,9 @@ def a_scan_waits_only_for_rows_that_it_may_use(db: Database) -> None:
         "SELECT SUM(price) FROM item i LEFT JOIN trade s ON i.id = 1 AND s.id = 1",
         "SELECT SUM(price) FROM item i LEFT JOIN trade s ON s.item = i.id AND s.buyer = 7",
         "SELECT i.price FROM (SELECT item + 1 AS item FROM trade s WHERE id = 1) s JOIN item i ON s.item = i.id",
+        "SELECT SUM(price + n) FROM (SELECT 1) x RIGHT JOIN (trade s JOIN item i ON i.id = s.item) ON s.buyer = 7",
+        "SELECT SUM(price + n) FROM (trade s JOIN item i ON i.id = s.item) LEFT JOIN (SELECT 1) x ON s.buyer = 7",
+        "SELECT SUM(m) FROM (SELECT SUM(n) m, 7 buyer FROM (trade)) s WHERE buyer = 7",
         "SELECT SUM(price) FROM item WHERE id NOT IN (SELECT item FROM trade WHERE buyer = 7)",
         "SELECT SUM(price) FROM item WHERE id IN (SELECT item FROM trade WHERE buyer = 7 UNION SELECT 2)",
     ]
@@ -495,6 +500,18 @@ def a_scan_waits_only_for_rows_that_it_may_use(db: Database) -> None:
                     check(what, got.error in CONFLICTS and holder in got.message, got)
     with block(db.holder, "SELECT n FROM trade WHERE id = 1 FOR UPDATE"), block(db.rival):
         check_equal("beside a lock without a change", db.rival.run(others[0]), before[others[0]])
+    with block(db.holder, "BEGIN", "UPDATE item SET price = 0", "UPDATE trade SET n = 0", "COMMIT"), block(db.rival):
+        for table, column in ("trade", "n"), ("item", "price"):
+            got = db.rival.ask(f"SELECT SUM({column}) FROM {table}")
+            check("the conflict names a row of the table", f".{table}(" in got.message, got)
+    if db.is_mariadb:
+        first, second = (f"{n}23e4567-e89b-12d3-a456-426655440000" for n in "12")
+        db.admin.run("CREATE TABLE bonus (id int PRIMARY KEY, owner uuid)")
+        with block(db.holder, f"INSERT INTO bonus VALUES (1, '{first}')"), block(db.rival):
+            count, digits = "SELECT COUNT(*) FROM bonus WHERE owner = ", first.replace("-", "").upper()
+            check_equal("another UUID", db.rival.run(f"{count}'{second}'"), ["0"])
+            for same in f"'{first}'", f"'{digits}'", f"x'{digits}'":
+                check(same, db.rival.ask(count + same).error in CONFLICTS)
     with block(db.holder, "DELETE FROM trade WHERE id = 1"), block(db.rival):
         for write in "UPDATE trade SET n = 2 WHERE buyer = 7", "INSERT INTO item SELECT 3, COUNT(*), 0 FROM trade":
             for is_explicit in False, True:
@@ -646,6 +663,11 @@ def no_kind_of_read_shows_an_undecided_row(db: Database) -> None:
                 else:
                     check(f"{text} beside {change}", got.error in (None, 1062), got)
                 reader.run("DROP TEMPORARY TABLE IF EXISTS copied")
+    with block(reader := Session(MY, instant.dsn[MY]), "USE annex", "SELECT n FROM rate", "SELECT n FROM annex.rate"):
+        got = reader.ask(f"SELECT n FROM `{home}`.part")
+        check(
+            "from a database that the proxy does not serve", got.error in REFUSALS and "select one" in got.message, got
+        )
     with block(db.holder, "UPDATE part SET n = 2 WHERE id = 1") as holder:
         db.admin.run("ALTER TABLE part ADD shelf int DEFAULT 4")
         with block(reader := Session(MY, instant.dsn[MY])):

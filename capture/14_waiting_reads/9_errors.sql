@@ -8,7 +8,7 @@
 --   SELECT treaty_at.fail_again()
 --
 -- One of the last three fails, which aborts the local transaction again. If that is a conflict, it takes the place
--- of the statement's error. Until then, the setting treaty.error has the error.
+-- of the statement's error. Until then, the setting treaty.error has the error, and what the steps have found out.
 
 -- The present snapshot, without the rollbacks that count_rollback() has listed since that time.
 CREATE OR REPLACE FUNCTION treaty_at.snapshot_at(started timestamptz) RETURNS text
@@ -94,11 +94,28 @@ BEGIN
       LATERAL (SELECT array_agg(attname ORDER BY array_position(numbers, attnum)) FROM pg_attribute
                WHERE attrelid = side.rel AND attnum = ANY (numbers)) a (names)
     WHERE c.conrelid = named AND c.conname = (error ->> 'constraint')::name AND c.contype = 'f';
-  ELSIF named IS NOT NULL AND error ->> 'context' <> '' AND treaty_at.is_hooked() THEN -- a check, in a routine
+  ELSIF named IS NOT NULL THEN -- a check; no plan shows its row in an upsert, a cascade or a routine
     RETURN QUERY
     SELECT named, NULL::name[], treaty_at.lookup_sql(named, treaty_at.equality_tests(treaty_at.key_columns(named)),
                                                      treaty_at.reported_row_key(detail, named)), false;
   END IF;
+END $$;
+
+-- The tables of which an unknown row may have failed a routine in an error's context: a trigger's old row, unless the
+-- statement's plan has shown it, and a row whose error an EXCEPTION clause may have turned into another.
+CREATE OR REPLACE FUNCTION treaty_at.failed_routine_tables(context text, is_row_shown boolean) RETURNS SETOF regclass
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+BEGIN
+  RETURN QUERY
+  SELECT DISTINCT rel::regclass FROM treaty_at.routines_in(context) p, LATERAL (
+    SELECT tgrelid FROM pg_trigger
+    WHERE tgfoid = p.oid AND tgtype & 3 = 3 AND tgtype & 24 <> 0 -- BEFORE each row of a DELETE or an UPDATE
+      AND NOT (is_row_shown AND strpos(context, E'\n') = 0)
+    UNION ALL
+    SELECT named FROM treaty_at.routine_code(p) code,
+      treaty_at.names_in(code, $re$\m(?:insert\s+into|update|delete\s+from)\s+($re$ || treaty_at.typed_name_pattern() || ')') n,
+      treaty_at.tables_named(n.schema, n.name) named
+    WHERE code ~* $re$\mexception\s+when\M$re$) found (rel);
 END $$;
 
 -- False if the holder is undecided, and has left these columns of the table alone.
@@ -169,6 +186,11 @@ BEGIN
     THEN treaty_at.await_whole(treaty_at.routine_entry(treaty_at.tables_to_await(uses))) END;
 END $$;
 
+CREATE OR REPLACE FUNCTION treaty_at.add_to_error(name text, value text) RETURNS text LANGUAGE sql AS $$
+  SELECT pg_catalog.set_config('treaty.error',
+    (pg_catalog.current_setting('treaty.error')::jsonb || pg_catalog.jsonb_build_object(name, value))::text, true)
+$$;
+
 -- `error` is a JSON object with the error's `state`, `schema`, `table`, `constraint`, `detail` and `context`, and with
 -- `age_ms`, the time since the client has sent the statement itself. With its `message`, fail_again() repeats it.
 CREATE OR REPLACE FUNCTION treaty_at.after_error(error text) RETURNS void LANGUAGE plpgsql AS $$
@@ -180,6 +202,7 @@ BEGIN
   IF NOT treaty_at.reads_wait() THEN
     PERFORM treaty_at.fail_again();
   END IF;
+  PERFORM treaty_at.add_to_error('started', EXTRACT(epoch FROM started)::text);
   BEGIN
     PERFORM treaty_at.await_source(s.rel, s.columns, s.lookup, s.is_duplicate, started)
     FROM treaty_at.sources_of(fields) s;
@@ -203,6 +226,10 @@ BEGIN
   IF plan IS NOT NULL THEN
     PERFORM treaty_at.await_whole(treaty_at.entry_of(plan));
     PERFORM treaty_at.await_failed_uses(treaty_at.uses_of_plan(plan)) WHERE treaty_at.may_have_uses(plan::text);
+    -- A join may need rows that the local transaction had written, and has now lost.
+    PERFORM treaty_at.add_to_error('is_row_shown', '')
+    WHERE NOT plan @? 'strict $.** ? (@."Conflict Resolution" == "UPDATE")' AND pg_catalog.jsonb_array_length(
+      pg_catalog.jsonb_path_query_array(plan, 'strict $.** ? (exists (@."Relation Name"))')) <= 2;
   END IF;
   RETURN false;
 END $$;
@@ -211,6 +238,10 @@ CREATE OR REPLACE FUNCTION treaty_at.fail_again() RETURNS void LANGUAGE plpgsql 
 DECLARE
   e jsonb := nullif(pg_catalog.current_setting('treaty.error', true), '');
 BEGIN
+  IF e ? 'started' AND e ->> 'context' <> '' THEN
+    PERFORM treaty_at.await_source(rel, NULL, NULL, false, pg_catalog.to_timestamp((e ->> 'started')::float8))
+    FROM treaty_at.failed_routine_tables(e ->> 'context', e ? 'is_row_shown') rel;
+  END IF;
   IF e ->> 'message' IS NOT NULL AND e ->> 'detail' IS NOT NULL THEN
     RAISE USING ERRCODE = e ->> 'state', MESSAGE = e ->> 'message', DETAIL = e ->> 'detail';
   ELSIF e ->> 'message' IS NOT NULL THEN

@@ -70,3 +70,14 @@ class PlainReads(direct_test.LockingReads):
                     for row, waits in ("7", False), ("150", True):
                         self.assertEqual(self.conflicts(partial(read, *way, row)), waits)
                         self.assertEqual(self.conflicts(db.pipeline()(partial(read, *way, row))), waits)
+
+        def test_the_error_of_a_pipeline_waits_for_an_undecided_duplicate(self) -> None:
+            def rename_in_pipeline() -> None:
+                with db.pipeline():
+                    db.execute(rename, names)
+
+            rename, names = "UPDATE items SET id = %s WHERE id = %s", [self.p + "new", self.p + "7"]
+            with treaty.psycopg.Connection.connect(DIRECT, autocommit=True) as db:
+                treaty.bind(self.holder)(db.execute)("INSERT INTO items (id) VALUES (%s)", names[:1])
+                self.assertTrue(self.conflicts(rename_in_pipeline))
+                self.assertTrue(self.conflicts(lambda: db.cursor().executemany(rename, [names])))

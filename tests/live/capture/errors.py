@@ -27,11 +27,18 @@ CREATE FUNCTION pay(k int, amount int) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
   IF (SELECT balance FROM account WHERE id = k FOR UPDATE) < amount THEN RAISE 'too little'; END IF;
   UPDATE account SET balance = balance - amount WHERE id = k; END $$;
 CREATE FUNCTION withdraw() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pay(NEW.account, NEW.amount); RETURN NEW; END';
-CREATE TRIGGER withdraw BEFORE INSERT ON withdrawal FOR EACH ROW EXECUTE FUNCTION withdraw()
+CREATE TRIGGER withdraw BEFORE INSERT ON withdrawal FOR EACH ROW EXECUTE FUNCTION withdraw();
+CREATE FUNCTION sign_up(address text) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+  UPDATE account SET email = address WHERE id = 2; EXCEPTION WHEN unique_violation THEN RAISE 'taken'; END $$;
+CREATE TABLE card (id int PRIMARY KEY, credit int);
+CREATE FUNCTION guard() RETURNS trigger LANGUAGE plpgsql AS
+  $$ BEGIN IF NEW.credit < 0 THEN RAISE 'no credit'; END IF; RETURN NEW; END $$;
+CREATE TRIGGER guard BEFORE UPDATE ON card FOR EACH ROW EXECUTE FUNCTION guard()
 """
 RESET = """DELETE FROM payment; DELETE FROM refund; DELETE FROM booking; DELETE FROM seat; DELETE FROM withdrawal;
 DELETE FROM account; INSERT INTO account SELECT n, n || '@x', 100 FROM generate_series(1, 5) n;
 INSERT INTO payment VALUES (1, 4, 'a', 1), (2, 4, 'a', 2), (3, 4, 'a, b', 3);
+DELETE FROM card; INSERT INTO card VALUES (1, 100), (2, 100);
 INSERT INTO seat VALUES (1, 1, NULL), (1, 2, NULL); INSERT INTO booking VALUES (9, '[2030-05-01,2030-05-02)')"""
 DEBIT = "UPDATE account SET balance = balance - 80 WHERE id = 1"
 RENAME = "UPDATE account SET email = 'it''s (new), \"é\"' WHERE id = {}"
@@ -53,6 +60,24 @@ RACES = (
     ("DELETE FROM account WHERE id = 1", "UPDATE payment SET account = 1 WHERE id = 1", "23503"),
     (DEBIT, DEBIT, "23514"),
     (DEBIT, "UPDATE account SET note = 1 / (balance - 20) WHERE id = 1", "22012"),
+    (DEBIT, "INSERT INTO account VALUES (1) ON CONFLICT (id) DO UPDATE SET balance = account.balance - 80", "23514"),
+    (
+        DEBIT,
+        "INSERT INTO account VALUES (9, '1@x') ON CONFLICT (email) DO UPDATE SET balance = account.balance - 80",
+        "23514",
+    ),
+    (DEBIT, "SELECT; " + DEBIT, "23514"),
+    (
+        DEBIT,
+        "INSERT INTO withdrawal SELECT 1, 5, 1; UPDATE account a SET balance = balance - 80 FROM withdrawal w WHERE a.id = w.id",
+        "23514",
+    ),
+    ("UPDATE account SET email = 'new' WHERE id = 1", "SELECT sign_up('new')", "P0001"),
+    (
+        "UPDATE card SET credit = 20 WHERE id = 1",
+        "INSERT INTO card VALUES (1) ON CONFLICT (id) DO UPDATE SET credit = card.credit - 80",
+        "P0001",
+    ),
     (DEBIT, "SELECT debit(1, 80)", "23514"),
     (DEBIT, "SELECT pay(1, 80)", "P0001"),
     (DEBIT, "INSERT INTO withdrawal VALUES (1, 1, 80)", "P0001"),
@@ -61,6 +86,7 @@ RACES = (
 BYSTANDERS = (
     "UPDATE account SET email = 'other', balance = 1 WHERE id = 5",
     "UPDATE account SET balance = 7 WHERE id = 3; INSERT INTO payment VALUES (8, 3, 'a', 8)",
+    "UPDATE card SET credit = 1 WHERE id = 2",
     "INSERT INTO booking VALUES (8, '[2030-03-01,2030-03-02)')",
 )
 TRUE_ERRORS = (
@@ -72,6 +98,8 @@ TRUE_ERRORS = (
     ("DELETE FROM account WHERE id = 4", "23503"),
     ("UPDATE payment SET account = 99 WHERE id = 1", "23503"),
     ("UPDATE account SET balance = -1 WHERE id = 1", "23514"),
+    ("INSERT INTO account VALUES (1) ON CONFLICT (id) DO UPDATE SET balance = -1", "23514"),
+    ("UPDATE card SET credit = -1 WHERE id = 1", "P0001"),
 )
 
 
@@ -124,7 +152,7 @@ def test_an_error_waits_for_the_holder_that_caused_it(w):
     for is_native in False, True:
         db = shop(w, is_native)
         for (write, text, state), ending in itertools.product(RACES, ("commit", "rollback", "earlier rollback")):
-            if is_native and state == "P0001":
+            if is_native and state == "P0001" and write == DEBIT:
                 continue
             db.root.sql(RESET)
             attempt = Attempt(db, is_native, text, has_savepoint=ending == "rollback")

@@ -497,6 +497,8 @@ class Session:
                     probe = partial(self._before_read, sql, text, query, compiles=False) if text.scans else None
                     async with self._awaiting_causes(probe):
                         yield bool(text.lock if is_hooked else waits)
+                        if joins and binding.xid:  # a pipeline reports the error only now
+                            await link.flush()
                 except Exception as error:
                     await link.note_failure(error)
                     if not binding.xid and sqlstate(error) == "0A000":  # the role may have become strict

@@ -794,7 +794,8 @@ def a_preview_selects_the_rows_of_its_list() -> None:
     await_archive(late, *xids)
     same("rolled back", listed("--completed", "--text=billing", "--status=Rolled back"), {xids[0], late})
     same("one status", listed("--completed", "--text=billing", "--status=Rollbacked"), {xids[0]})
-    (row,) = csv.DictReader(w.good("export", "transactions", "--text", "…" + number[-8:]).splitlines())
+    # Each start of treatyd begins on a round million, so eight digits can also fit an earlier one's xid.
+    (row,) = csv.DictReader(w.good("export", "transactions", "--text", "…" + number[-13:]).splitlines())
     check("the CSV", "wrong account" in row["rollback_reason"], row)
 
 

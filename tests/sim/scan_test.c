@@ -425,6 +425,43 @@ static void test_an_overtaken_scan_pauses_new_writers_until_it_passes(
 	}
 }
 
+static void test_a_gate_outlasts_a_retry_whose_snapshot_may_be_stale(
+	void **state)
+{
+	const struct core_config config = desk_config();
+	struct scan_world w = { .d = desk_new(&config, true), .random = 1 };
+	struct sim_reader r = { .values = { ANY, ANY } };
+	struct sim_writer *first, *second, *late;
+
+	(void)state;
+	desk_peer(w.d, 1, "app", "i1", "R");
+	first = start_writer(&w);
+	second = start_writer(&w);
+	late = start_writer(&w);
+	r.xid = desk_begin(w.d);
+	write_table(&w, first, 0);
+	send_check(&w, &r);
+	write_table(&w, second, 0);
+	write_table(&w, first, 1);
+	desk_ask_end(w.d, first->xid, true, 0);
+	write_table(&w, late, 0);
+	write_table(&w, second, 1);
+	for (int is_stale = 1; is_stale >= 0; is_stale--) {
+		desk_ask_end(w.d, r.xid, false, 0);
+		r.xid = desk_begin(w.d);
+		desk_pass(w.d, 1);
+		if (is_stale)
+			desk_ask_end(w.d, second->xid, true, 0);
+		desk_pass(w.d, 1);
+		send_check(&w, &r);
+		desk_pass(w.d, 200);
+		collect_branches(&w, false);
+		assert_int_equal(late->changes[0].state,
+				 is_stale ? ASKED : REGISTERED);
+	}
+	desk_free(w.d);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -432,6 +469,8 @@ int main(void)
 			test_a_scan_that_passes_shows_only_committed_states),
 		cmocka_unit_test(
 			test_an_overtaken_scan_pauses_new_writers_until_it_passes),
+		cmocka_unit_test(
+			test_a_gate_outlasts_a_retry_whose_snapshot_may_be_stale),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

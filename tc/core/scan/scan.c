@@ -155,7 +155,8 @@ void scan_note_overtaken(struct core *c, const struct gtx *g, struct bytes scan)
 	gate->overtaken_ms = c->now_ms;
 }
 
-void scan_note_passed(struct core *c, const struct lock_set *set)
+void scan_note_passed(struct core *c, const struct gtx *g,
+		      const struct lock_set *set, bool may_be_stale)
 {
 	for (size_t i = 0; i < SCAN_GATES_MAX; i++) {
 		struct scan_gate *gate = &c->gates[i];
@@ -163,9 +164,15 @@ void scan_note_passed(struct core *c, const struct lock_set *set)
 		for (size_t k = 0;
 		     gate->until_ms > c->now_ms + PASSED_LINGER_MS &&
 		     k < set->n;
-		     k++)
-			if (bytes_equal(set->keys[k], gate->scan))
+		     k++) {
+			if (!bytes_equal(set->keys[k], gate->scan))
+				continue;
+			/* A further attempt's snapshot is about as old as its transaction. */
+			if (may_be_stale && gate->owner != g->party.number)
+				scan_note_overtaken(c, g, set->keys[k]);
+			else
 				gate->until_ms = c->now_ms + PASSED_LINGER_MS;
+		}
 	}
 }
 

@@ -40,7 +40,9 @@ struct scan_holder scan_find_holder(const struct core *c, const struct gtx *g,
 void scan_note_wait(struct core *c, struct bytes scan);
 void scan_note_overtaken(struct core *c, const struct gtx *g,
 			 struct bytes scan);
-void scan_note_passed(struct core *c, const struct lock_set *set);
+/* `may_be_stale`: a branch that meets the scan was undone, or split, after `g` began. */
+void scan_note_passed(struct core *c, const struct gtx *g,
+		      const struct lock_set *set, bool may_be_stale);
 
 /* Sets *is_paused if a gate pauses the registration of this unclaimed set. It then keeps a copy of
  * the request. OK or E_NOMEM. */

@@ -114,6 +114,17 @@ static bool is_sqlite_duplicate(const struct work *w)
 		code == SQLITE_CONSTRAINT_ROWID);
 }
 
+/* The error does not say which row has caused it, and on SQLite not even which table. */
+static bool breaks_foreign_key(const struct work *w)
+{
+	const struct db_error *e = db_error(w->at->db);
+
+	return w->failed && (w->at->dialect == DIALECT_SQLITE
+				     ? e->native == SQLITE_CONSTRAINT_FOREIGNKEY
+				     : !strcmp(e->sqlstate, "23503") ||
+					       !strcmp(e->sqlstate, "23001"));
+}
+
 /* The first column in "UNIQUE constraint failed: t.a, t.b", or n_columns. */
 static size_t find_duplicated_column(const struct work *w)
 {
@@ -173,8 +184,10 @@ int read_keys_collect(const struct work *statement, uint64_t n_locked,
 	const bool is_duplicate = is_sqlite_duplicate(statement);
 	const bool is_postgres = at->dialect == DIALECT_POSTGRES;
 	struct work w = named_rows_work(statement);
-	struct read_keys r = { .reads_database = at->trust.reads !=
-						 FUNCTION_READS_NOTHING };
+	struct read_keys r = {
+		.reads_database = at->trust.reads != FUNCTION_READS_NOTHING ||
+				  breaks_foreign_key(statement)
+	};
 	int rc;
 
 	at->local.n_keys = 0;

@@ -9,7 +9,8 @@
  *  - a scan that the statement's constants narrow (table_scan.h);
  *  - a scan of the table.
  *
- * A view, a partition, a policy or a function that may read adds a scan of the database.
+ * A view, a partition, a policy, a function that may read, or a foreign key's error adds a scan of
+ * the database.
  */
 
 #include "rm-agent/at/read/wait_keys.h"

@@ -720,6 +720,20 @@ def no_read_of_postgresql_shows_an_undecided_row(db: Database) -> None:
         db.rival.run("COMMIT")
         check_equal("ends with its local transaction", db.rival.transact(total, True).error, "40001")
 
+    db.admin.run(
+        "CREATE TABLE payer (id int PRIMARY KEY)",
+        "CREATE TABLE paid (id int PRIMARY KEY, payer int REFERENCES payer)",
+        "INSERT INTO payer VALUES (1)",
+    )
+    orphan, removal = "INSERT INTO paid VALUES (1, 1)", "DELETE FROM payer WHERE id = 1"
+    for change, text in itertools.permutations([orphan, removal]):
+        with block(db.holder, change) as holder, block(db.rival):
+            for is_explicit in False, True:
+                got = db.rival.transact(text, is_explicit)
+                check(f"{text} beside {change}", got.error in CONFLICTS and holder in got.message, got)
+    with block(db.rival):
+        check_equal("a decided error", db.rival.ask("INSERT INTO paid VALUES (1, 2)").error, "23503")
+
     # The snapshot is older than the xid, and has a change that is undone before the read.
     for level, answer in ("READ COMMITTED", (None, ["3"])), ("REPEATABLE READ", ("40001", [])):
         with block(db.holder, changes[0]):

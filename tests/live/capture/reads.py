@@ -266,7 +266,7 @@ def test_former_rows_are_kept_for_a_bounded_time(w):
     undo(db, hold(db, "DELETE FROM item"))
     db.root.sql(minute_later)
     slow.sql("COMMIT")
-    for expected in "6", "2", "0":
+    for expected in "7", "2", "0":  # the first five are the undone items' and their rollback's
         db.root.sql("SELECT treaty_at.purge_former()")
         check_equal("former rows", db.root.sql(count), expected)
         db.root.sql(minute_later)

@@ -125,6 +125,10 @@ def export(tree: Path) -> Path:
         sys.exit(f"cannot read the commit {COMMIT}; this test needs the clone's history (git fetch --unshallow)")
     subprocess.run(["tar", "-x", "-C", tree], input=archive.stdout, check=True)
     replace(tree, "world.py", "/proxy/treaty-proxy", "/bin/treaty-proxy")  # the release's build had a link there
+    # One case needs a row lock that capture cannot see. As the changelog says, a function's lock now waits.
+    function = "FUNCTION lock_item(id text) RETURNS int LANGUAGE sql AS 'SELECT n FROM items WHERE id = $1 FOR UPDATE'"
+    replace(tree, "direct_world.py", function, "VIEW locked_items AS SELECT * FROM items FOR UPDATE")
+    replace(tree, "direct_cases.py", "SELECT lock_item('{p}')", "SELECT n FROM locked_items WHERE id = '{p}'")
     return tree
 
 

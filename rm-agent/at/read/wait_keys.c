@@ -163,6 +163,7 @@ static int check_kept_keys(struct at_wait *wait, uint64_t max_ms,
 		at->link.ctx, wait->tx, bytes_of(at_resource_id(at->resource)),
 		l->keys, l->n_keys, l->n_shared, max_ms, c);
 
+	wait->has_ended = rc == E_STATE && !c->holder[0];
 	wait->undo_age_us = c->undo_age_us;
 	wait->undo_precedes_begin = c->undo_precedes_begin;
 	return rc;
@@ -440,6 +441,11 @@ int wait_keys_read(struct work *w, int (*run)(struct work *w))
 		w->failed = answer != OK;
 		w->arena = &at->call_arena;
 		rc = check_read(w, &wait, &k, &a);
+		/* No transaction is left to act on the rows, so it is a read outside one. */
+		if (wait.has_ended && answer == OK && w->st->kind == SQL_READ) {
+			at_error_clear(at);
+			return OK;
+		}
 		if (rc == OK)
 			return answer;
 		w->run->drop(w->run);

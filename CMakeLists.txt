@@ -1,4 +1,4 @@
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 project(treaty VERSION 0.9.0 LANGUAGES C
         DESCRIPTION "Distributed-transaction coordinator and agent library")
 

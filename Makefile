@@ -64,7 +64,7 @@ demo: demo-deps
 
 demo-deps:
 ifneq ($(polyglot),)
-	@scripts/setup $(build) polyglot $(if $(filter java,$(WALLET)),java,$(if $(shell command -v go),,golang))
+	@scripts/setup $(build) polyglot $(if $(filter java,$(WALLET)),java,go)
 else
 	@scripts/setup $(build) $(if $(filter servers,$(DB)),databases)
 	@scripts/setup events || echo "make: the demo goes on without events"
@@ -106,7 +106,7 @@ fuzz:
 
 soak:
 	@scripts/setup $(build) databases tests slow docs polyglot kafka deb chroot buildah containers \
-		java nginx mysql postgresql18 go jdk25 registries helm kubernetes
+		java nginx mysql postgresql18 go registries helm kubernetes
 	@scripts/soak $(COUNT) $(SEED) $(PARTS)
 
 install: deps

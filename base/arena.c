@@ -1,7 +1,5 @@
 #include "base/arena.h"
 
-#include <stdalign.h>
-
 /* What is not used is zeroed. */
 struct arena_chunk {
 	struct arena_chunk *next;

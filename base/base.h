@@ -6,7 +6,6 @@
  * and assertions.
  */
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
@@ -44,7 +43,7 @@ const char *err_name(int err);
 #define PRINTF_LIKE(fmt, args) __attribute__((format(printf, fmt, args)))
 #define ARRAY_LEN(a)           (sizeof(a) / sizeof((a)[0]))
 #define CONTAINER_OF(ptr, type, member)                                        \
-	((type *)(void *)((char *)(ptr)-offsetof(type, member)))
+	((type *)(void *)((char *)(ptr) - offsetof(type, member)))
 
 /* Borrowed bytes. Never owns; never NUL-terminated by promise. */
 struct bytes {
@@ -80,6 +79,6 @@ char *mem_text(const struct mem *mem, struct bytes b);
 
 /* A broken promise inside this program. Always on; not for bad input. */
 #define REQUIRE(cond) ((cond) ? (void)0 : base_panic(#cond, __FILE__, __LINE__))
-_Noreturn void base_panic(const char *cond, const char *file, int line);
+[[noreturn]] void base_panic(const char *cond, const char *file, int line);
 
 #endif

@@ -25,7 +25,7 @@ static bool is_plain(uint8_t c)
 }
 
 /* Sets of ASCII: a bit for each character, in two halves. */
-#define BIT(c)        (UINT64_C(1) << ((c)&63))
+#define BIT(c)        (UINT64_C(1) << ((c) & 63))
 #define UP_TO(c)      (BIT(c) | (BIT(c) - 1))
 #define RANGE(c, end) (UP_TO(end) & ~(BIT(c) - 1))
 

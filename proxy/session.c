@@ -25,7 +25,7 @@
 	10000 /* for the last output after the protocol returned */
 #define LINGER_MS 1000
 
-static _Thread_local char *stack_bottom;
+static thread_local char *stack_bottom;
 
 /* ---- the thread ---- */
 

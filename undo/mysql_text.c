@@ -151,7 +151,7 @@ static void put_expanded(struct buf *out, const char *sql,
 	" = CAST($V AS BINARY)"
 /* Beside a literal, the text serves only operators and Seata's lock keys. */
 #define MARKED_TEXT "COALESCE(" AS_UTF8("LEFT($T, $N)") ", X''), X'FF'"
-#define BY_NUMBER   "CONCAT(" MARKED_TEXT ", " AS_UTF8("CAST($C AS UNSIGNED)") ")"
+#define BY_NUMBER "CONCAT(" MARKED_TEXT ", " AS_UTF8("CAST($C AS UNSIGNED)") ")"
 /* Functions return NULL beyond max_allowed_packet; see mysql_text_is_too_long(). */
 #define BY_BYTES                                                               \
 	"COALESCE(CONCAT(" MARKED_TEXT                                         \

@@ -7,12 +7,12 @@
 #include <poll.h>
 #include <pthread.h>
 
-_Static_assert((int)MYCLIENT_NUL_TERMINATED == STMT_INDICATOR_NTS &&
-		       (int)MYCLIENT_NULL == STMT_INDICATOR_NULL &&
-		       (int)MYCLIENT_DEFAULT == STMT_INDICATOR_DEFAULT &&
-		       (int)MYCLIENT_KEEP == STMT_INDICATOR_IGNORE &&
-		       (int)MYCLIENT_SKIP_ROW == STMT_INDICATOR_IGNORE_ROW,
-	       "the indicators are Connector/C's");
+static_assert((int)MYCLIENT_NUL_TERMINATED == STMT_INDICATOR_NTS &&
+		      (int)MYCLIENT_NULL == STMT_INDICATOR_NULL &&
+		      (int)MYCLIENT_DEFAULT == STMT_INDICATOR_DEFAULT &&
+		      (int)MYCLIENT_KEEP == STMT_INDICATOR_IGNORE &&
+		      (int)MYCLIENT_SKIP_ROW == STMT_INDICATOR_IGNORE_ROW,
+	      "the indicators are Connector/C's");
 
 void myclient_init(void)
 {

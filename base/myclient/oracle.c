@@ -16,7 +16,7 @@
 #define TRACE_INTERFACE    MYSQL_CLIENT_TRACE_PLUGIN_INTERFACE_VERSION
 #define TRACE_SEND_COMMAND 12
 
-_Static_assert(TRACE_INTERFACE <= 0x0200, "a newer interface of trace plugins");
+static_assert(TRACE_INTERFACE <= 0x0200, "a newer interface of trace plugins");
 
 struct trace_arguments {
 	const char *plugin_name;
@@ -36,7 +36,7 @@ struct trace_plugin {
 };
 
 static _Atomic(myclient_watcher) the_watcher;
-static _Thread_local bool has_seen_ping;
+static thread_local bool has_seen_ping;
 
 static MYSQL_STMT *find_statement(MYSQL *conn, const uint8_t id[4])
 {

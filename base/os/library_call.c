@@ -6,8 +6,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-static _Thread_local unsigned depth;
-static _Thread_local int cancel_state; /* the application's, while depth > 0 */
+static thread_local unsigned depth;
+static thread_local int cancel_state; /* the application's, while depth > 0 */
 
 void library_enter(void)
 {

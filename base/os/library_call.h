@@ -15,8 +15,6 @@
  *  - The three macros are declarations, and last until the end of their block.
  */
 
-#include <stdbool.h>
-
 /* Calls `function` with the variable's address when its block is left in any way. */
 #define ON_EXIT(function) __attribute__((cleanup(function), unused))
 

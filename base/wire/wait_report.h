@@ -35,9 +35,9 @@ enum wait_state {
 };
 
 enum wait_flag {
-	WAIT_CAN_END = 1,     /* the agent can end this wait … */
-	WAIT_IS_CONFLICT = 2, /* … and its client then reports a conflict … */
-	WAIT_CLAIMS = 4,      /* … after it has sent MSG_VICTIM */
+	WAIT_CAN_END = 1,      /* the agent can end this wait … */
+	WAIT_IS_CONFLICT = 2,  /* … and its client then reports a conflict … */
+	WAIT_CLAIMS = 4,       /* … after it has sent MSG_VICTIM */
 	WAIT_REFUSES_SELF = 8, /* its client has RELIES_ON_DETECTOR */
 };
 

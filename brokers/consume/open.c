@@ -14,7 +14,7 @@ static const struct source_kind *const kinds[] = { &redis_source,
 
 /* ---- errors and logging ---- */
 
-static _Thread_local char last_error[1024];
+static thread_local char last_error[1024];
 static void (*user_log)(void *ctx, const char *line, size_t len);
 
 const char *treaty_consume_error(void)

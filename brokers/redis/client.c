@@ -8,8 +8,8 @@
 #include <stdio.h>
 
 #define RETRY_PAUSE_MS   100
-#define REDIRECTIONS_MAX 5    /* in a row; more mean that the nodes disagree */
-#define MASTER_AGE_MS    1000 /* Sentinel is asked that often while work goes on */
+#define REDIRECTIONS_MAX 5 /* in a row; more mean that the nodes disagree */
+#define MASTER_AGE_MS 1000 /* Sentinel is asked that often while work goes on */
 #define REPLICAS_WAIT_MS 1000 /* for each attempt of a request */
 
 /*

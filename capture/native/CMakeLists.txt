@@ -12,6 +12,8 @@ set_directory_properties(PROPERTIES LINK_OPTIONS "" COMPILE_OPTIONS "")
 add_compile_options(-O2 -fwrapv -fno-strict-aliasing -Wall -Wextra -Wno-unused-parameter
                     -Wmissing-prototypes -Wimplicit-fallthrough -Wvla $<$<BOOL:${TREATY_WERROR}>:-Werror>)
 set(CMAKE_C_EXTENSIONS ON)
+# PostgreSQL 15's headers declare callbacks without parameters, which C23 takes for (void).
+set(CMAKE_C_STANDARD 17)
 # A server that was built on an old glibc includes this header, which is now part of locale.h.
 file(CONFIGURE OUTPUT fallback/xlocale.h CONTENT "#include <locale.h>\n")
 add_compile_options(-idirafter${CMAKE_CURRENT_BINARY_DIR}/fallback)

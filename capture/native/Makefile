@@ -19,7 +19,8 @@ MODULE_big = treaty_native
 OBJS = $(notdir $(patsubst %.c,%.o,$(wildcard $(source)/*.c)))
 VPATH = $(source)
 PG_CPPFLAGS = -I$(source)/../.. -idirafter fallback
-PG_CFLAGS = -std=gnu11 -Wno-declaration-after-statement
+# PostgreSQL 15's headers declare callbacks without parameters, which C23 takes for (void).
+PG_CFLAGS = -std=gnu17 -Wno-declaration-after-statement
 # Version 15 exports all of a module's symbols; no other library may replace them.
 SHLIB_LINK = -Wl,-Bsymbolic
 override with_llvm = no

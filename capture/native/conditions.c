@@ -61,7 +61,7 @@ static bool is_harmless_function(Oid function)
 }
 
 /* Also the order of a type's default B-tree, which only a superuser can define. */
-static bool is_harmless_operator(Oid operator, const List * arguments)
+static bool is_harmless_operator(Oid operator, const List *arguments)
 {
 	Oid family;
 

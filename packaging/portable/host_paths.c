@@ -18,9 +18,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#define EXPORT __attribute__((visibility("default")))
-#define WRAPPED(name)                                                          \
-	(__extension__(__typeof__(name) *) dlsym(RTLD_NEXT, #name))
+#define EXPORT        __attribute__((visibility("default")))
+#define WRAPPED(name) (__extension__(typeof(name) *) dlsym(RTLD_NEXT, #name))
 
 static char plugin_dir[PATH_MAX];
 

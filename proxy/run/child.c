@@ -11,7 +11,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-static _Noreturn void become_command(const struct proxy_config *config, int fd)
+[[noreturn]] static void become_command(const struct proxy_config *config,
+					int fd)
 {
 	FILE *variables = fdopen(fd, "r");
 	int error;

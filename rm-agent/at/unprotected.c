@@ -13,7 +13,7 @@
 
 #define REFUSED_WRITE "refused: a write on a connection that is not wrapped"
 
-static _Thread_local const void *refused;
+static thread_local const void *refused;
 
 bool unprotected_is_checked(const void *native)
 {

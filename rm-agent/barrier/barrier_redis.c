@@ -8,13 +8,11 @@
 #define TAG_MAX 128
 
 static const unsigned char prelude[] = {
-#include "rm-agent/barrier/barrier.lua.inc"
-	0
+#embed "barrier.lua" suffix(, 0)
 };
 
 static const unsigned char check_script[] = {
-#include "rm-agent/barrier/barrier_check.lua.inc"
-	0
+#embed "barrier_check.lua" suffix(, 0)
 };
 
 const char *treaty_barrier_redis_prelude(void)

@@ -8,9 +8,9 @@
 #include "rm-agent/pending.h"
 #include "rm-agent/tx.h"
 
-_Static_assert(TREATY_HEADER_MAX ==
-		       TOKEN_LEN + RECEIPT_KEYS_MAX * (1 + CALL_KEY_LEN),
-	       "the longest header is a full receipt");
+static_assert(TREATY_HEADER_MAX ==
+		      TOKEN_LEN + RECEIPT_KEYS_MAX * (1 + CALL_KEY_LEN),
+	      "the longest header is a full receipt");
 
 /* Whether a transaction or a caller relies on its work being its own. */
 static bool has_stake(const struct treaty_tx *tx)

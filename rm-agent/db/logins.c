@@ -173,7 +173,7 @@ static void add_login(struct logins *l, const char *user, const char *password)
 	}
 	new.user = mem_text(&mem_heap, bytes_of(user));
 	new.password = mem_text(&mem_heap, bytes_of(password));
-	if (slot && new.user &&new.password) {
+	if (slot && new.user && new.password) {
 		new.serial = ++l->last_serial;
 		login_fini(slot);
 		*slot = new;

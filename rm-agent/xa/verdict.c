@@ -1,17 +1,8 @@
 #include "rm-agent/xa/verdict.h"
 
-#define DONE(s)                                                                \
-	{                                                                      \
-		BRANCH_##s, "", false                                          \
-	}
-#define LATER(s, text)                                                         \
-	{                                                                      \
-		BRANCH_##s, text, false                                        \
-	}
-#define ALARM(s, text)                                                         \
-	{                                                                      \
-		BRANCH_##s, text, true                                         \
-	}
+#define DONE(s)        { BRANCH_##s, "", false }
+#define LATER(s, text) { BRANCH_##s, text, false }
+#define ALARM(s, text) { BRANCH_##s, text, true }
 
 #define GHOST                                                                  \
 	"the database reported success but did not end the branch: its "       \

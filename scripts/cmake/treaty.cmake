@@ -6,7 +6,13 @@ option(TREATY_WERROR "treat warnings as errors" OFF)
 if(NOT CMAKE_BUILD_TYPE AND PROJECT_IS_TOP_LEVEL)
   set(CMAKE_BUILD_TYPE RelWithDebInfo CACHE STRING "" FORCE)
 endif()
-set(CMAKE_C_STANDARD 11)
+if(CMAKE_C_COMPILER_ID STREQUAL GNU AND CMAKE_C_COMPILER_VERSION VERSION_LESS 16 OR
+   CMAKE_C_COMPILER_ID STREQUAL Clang AND CMAKE_C_COMPILER_VERSION VERSION_LESS 22)
+  message(FATAL_ERROR "Treaty needs GCC 16 or Clang 22, and ${CMAKE_C_COMPILER} is version "
+                      "${CMAKE_C_COMPILER_VERSION}; name another in CC, and use a new build folder")
+endif()
+# The public headers stay valid in C11 and C++, for the programs that include them.
+set(CMAKE_C_STANDARD 23)
 set(CMAKE_C_STANDARD_REQUIRED ON)
 set(CMAKE_C_EXTENSIONS OFF)
 set(CMAKE_C_VISIBILITY_PRESET hidden)
@@ -24,9 +30,9 @@ endif()
 # Optimization by a profile; scripts/profile has the steps, and why.
 set(TREATY_PROFILE "" CACHE PATH "where the profile is that GCC optimizes by")
 option(TREATY_PROFILE_RECORD "build programs that write that profile" OFF)
-if(NOT CMAKE_C_COMPILER_ID STREQUAL GNU OR CMAKE_C_COMPILER_VERSION VERSION_LESS 11)
+if(NOT CMAKE_C_COMPILER_ID STREQUAL GNU)
   if(TREATY_PROFILE_RECORD)
-    message(FATAL_ERROR "a profile needs GCC 11 or newer")
+    message(FATAL_ERROR "a profile needs GCC")
   endif()
 elseif(TREATY_PROFILE)
   add_compile_options(-fprofile-prefix-path=${CMAKE_BINARY_DIR})
@@ -60,7 +66,8 @@ if(TREATY_QUICK_BUILD)
   if(CCACHE AND NOT CMAKE_C_COMPILER_LAUNCHER)
     execute_process(COMMAND ${treaty_SOURCE_DIR}/scripts/cache OUTPUT_VARIABLE cache
                     OUTPUT_STRIP_TRAILING_WHITESPACE COMMAND_ERROR_IS_FATAL ANY)
-    set(CMAKE_C_COMPILER_LAUNCHER env CCACHE_DIR=${cache}/ccache CCACHE_MAXSIZE=1G
+    # Only in its depend mode does Debian's ccache notice a change of a file behind #embed.
+    set(CMAKE_C_COMPILER_LAUNCHER env CCACHE_DIR=${cache}/ccache CCACHE_MAXSIZE=1G CCACHE_DEPEND=1
         CCACHE_BASEDIR=${treaty_SOURCE_DIR} CCACHE_NOHASHDIR=1 ${CCACHE})
   endif()
   if(CMAKE_C_FLAGS MATCHES "-fsanitize=address")

@@ -44,7 +44,7 @@
 
 #define AUDIT_HELP                                                                         \
 	"  --actor ACTOR       only this actor, such as alice or \"token ci\"\n"           \
-	"  --action ACTION     only this action: retry, replay, denied, login, …\n"      \
+	"  --action ACTION     only this action: retry, replay, denied, login, …\n"        \
 	"  --xid XID           only this transaction: its xid, the last digits of that,\n" \
 	"                      or its business key (for jobs, see its history)\n"          \
 	"  --since TIME        at or after this time: 10s or 2h ago, 14:30,\n"             \

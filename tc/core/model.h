@@ -169,7 +169,7 @@ struct gtx {
 	uint64_t turn;
 	struct reservation reservation;
 	struct backlog_owner backlog;
-	uint32_t n_delayed; /* deliveries that are .delayed */
+	uint32_t n_delayed;  /* deliveries that are .delayed */
 	bool rest_cancelled; /* a cancel has dropped some of its deliveries … */
 	uint64_t cancel_seq; /* … in this step; 0: before the load */
 	/* Its own deadline, while .timer is set earlier by message_refused(). */

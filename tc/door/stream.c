@@ -19,8 +19,8 @@
 #define COMPLAIN_MS     10000
 #define KEEP_BUF_MAX    65536 /* a larger empty buffer is given back */
 #define USER_TIMEOUT_MS 60000
-#define KEEPALIVE_S     15 /* between probes of an idle peer, until that timeout */
-#define STRANGERS_MAX   16 /* longest messages that are kept for all of them */
+#define KEEPALIVE_S 15 /* between probes of an idle peer, until that timeout */
+#define STRANGERS_MAX 16 /* longest messages that are kept for all of them */
 
 /* ---- plain sockets ---- */
 

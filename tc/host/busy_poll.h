@@ -19,8 +19,6 @@
  *  - A zeroed one is ready. No clock, no I/O.
  */
 
-#include <stdbool.h>
-
 /* In waits. With a shorter first pause, polls would go on where only every other pays. */
 #define BUSY_POLL_PAUSE_MIN 8u
 #define BUSY_POLL_PAUSE_MAX 1000u

@@ -8,8 +8,8 @@
 #define REACHED   1u /* from the start */
 #define CAN_END   2u /* reaches an end */
 #define GETS_AWAY 4u /* leaves the choices: to a state that does something */
-#define SUCCEEDS  8u /* can reach a successful end, without a Catch or trigger */
-#define HAS_WORK  16u /* and runs a task on that way, or is one */
+#define SUCCEEDS 8u /* can reach a successful end, without a Catch or trigger */
+#define HAS_WORK 16u /* and runs a task on that way, or is one */
 
 /* The states that lead to each state, or wait for it: of state s those from
  * from[first[s]] to from[first[s + 1]], without it. */

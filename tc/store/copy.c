@@ -304,7 +304,7 @@ static int copy_audits(struct copy *c)
 
 /* ---- callers' keys ---- */
 
-_Static_assert(AT_ONCE % 2 == 0, "a key and its delete go in one batch");
+static_assert(AT_ONCE % 2 == 0, "a key and its delete go in one batch");
 
 static int verify_key(void *store, const struct row *key, bool sound)
 {

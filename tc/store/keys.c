@@ -4,7 +4,7 @@
 #include "base/os/clock.h"
 #include "tc/core/parts/record.h"
 
-#define PORTION       16384 /* keys to delete in one round, beyond as many as came */
+#define PORTION 16384 /* keys to delete in one round, beyond as many as came */
 #define WARN_EVERY_MS 60000
 
 void key_table_init(struct key_table *t)

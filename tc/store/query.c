@@ -69,14 +69,12 @@ bool query_passes(const struct store_query *q, const struct effect *fx,
 }
 
 #define FILTER_TEXTS(q)                                                        \
-	{                                                                      \
-		&(q)->filter.text, &(q)->filter.name,                          \
-			&(q)->filter.application, &(q)->filter.business_key,   \
-			&(q)->filter.key_end, &(q)->filter.digits,             \
-			&(q)->filter.resource, &(q)->filter.resource_ids,      \
-			&(q)->filter.error, &(q)->audit_filter.actor,          \
-			&(q)->audit_filter.action, &(q)->audit_filter.xid      \
-	}
+	{ &(q)->filter.text,         &(q)->filter.name,                        \
+	  &(q)->filter.application,  &(q)->filter.business_key,                \
+	  &(q)->filter.key_end,      &(q)->filter.digits,                      \
+	  &(q)->filter.resource,     &(q)->filter.resource_ids,                \
+	  &(q)->filter.error,        &(q)->audit_filter.actor,                 \
+	  &(q)->audit_filter.action, &(q)->audit_filter.xid }
 
 bool query_equal(const struct store_query *a, const struct store_query *b)
 {

@@ -103,7 +103,7 @@ static struct bytes put_lower_case(struct buf *out, struct bytes text)
 #define KEY_BITS     3
 #define KEY_END_BITS 2
 
-_Static_assert(1 << BLOOM_LOG2 == 8 * SEGMENT_BLOOM_BYTES, "one bit per hash");
+static_assert(1 << BLOOM_LOG2 == 8 * SEGMENT_BLOOM_BYTES, "one bit per hash");
 
 /* What is hashed, besides the grams, whose kind is their length. */
 enum {
@@ -231,11 +231,9 @@ static bool dictionary_put(struct segment_dictionary *d, struct bytes value,
 }
 
 #define INDEX_BUFFERS(ix)                                                      \
-	{                                                                      \
-		&(ix)->shapes.values, &(ix)->names.values, &(ix)->entries,     \
-			&(ix)->keys, &(ix)->name, &(ix)->key, &(ix)->shape,    \
-			&(ix)->room                                            \
-	}
+	{ &(ix)->shapes.values, &(ix)->names.values, &(ix)->entries,           \
+	  &(ix)->keys,          &(ix)->name,         &(ix)->key,               \
+	  &(ix)->shape,         &(ix)->room }
 
 void archive_index_init(struct archive_index *ix, const struct mem *mem)
 {

@@ -2,7 +2,6 @@
  * names contain WORD. treaty_tests() links this file in front of cmocka's runner. */
 #include <setjmp.h>
 #include <stdarg.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>

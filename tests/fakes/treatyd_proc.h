@@ -22,14 +22,14 @@
 #include <sys/types.h>
 
 struct treatyd {
-	pid_t pid;       /* 0: not running */
-	char dir[64];    /* its data directory is below */
-	char data[80];   /* the data directory */
-	char log[80];    /* the file with its log */
-	char agents[64]; /* tcp://127.0.0.1:port */
-	char http[64];   /* 127.0.0.1:port */
-	char bearer[96]; /* "Authorization: Bearer …" of the local token */
-	char store[240]; /* the flag, with $TREATYD_STORES */
+	pid_t pid;           /* 0: not running */
+	char dir[64];        /* its data directory is below */
+	char data[80];       /* the data directory */
+	char log[80];        /* the file with its log */
+	char agents[64];     /* tcp://127.0.0.1:port */
+	char http[64];       /* 127.0.0.1:port */
+	char bearer[96];     /* "Authorization: Bearer …" of the local token */
+	char store[240];     /* the flag, with $TREATYD_STORES */
 	const char *wrapper; /* e.g. a shell line that ends in exec "$@" */
 };
 

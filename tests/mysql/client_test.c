@@ -89,7 +89,7 @@ static void *load_other_library(void)
 }
 
 #define CALL(library, name)                                                    \
-	(__extension__(__typeof__(&(name))) dlsym(library, #name))
+	(__extension__(typeof(&(name))) dlsym(library, #name))
 
 static void test_a_handle_of_the_other_library_is_refused(void **state)
 {

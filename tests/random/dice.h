@@ -3,7 +3,6 @@
 
 /* Random choices that come again with the same seed. */
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct dice {

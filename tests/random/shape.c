@@ -1,13 +1,7 @@
 #include "tests/random/shape.h"
 
-#define SAME(text)                                                             \
-	{                                                                      \
-		NULL, text, text, text                                         \
-	}
-#define THREE(p, m, s)                                                         \
-	{                                                                      \
-		NULL, p, m, s                                                  \
-	}
+#define SAME(text)     { NULL, text, text, text }
+#define THREE(p, m, s) { NULL, p, m, s }
 
 /* Few values, so that rows meet. */
 #define WHOLE "1~2~3~4~5~6~7~8"

@@ -9,7 +9,6 @@
 
 #include "base/dialect.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum trait {

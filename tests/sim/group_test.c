@@ -6,6 +6,7 @@
 #include <cmocka.h>
 
 #include <inttypes.h>
+#include <limits.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -593,7 +594,7 @@ static void say_seed(int sig)
 
 static void run_seed(uint64_t seed)
 {
-	unsigned before;
+	unsigned before = UINT_MAX;
 
 	failure_len = (size_t)snprintf(failure, sizeof failure,
 				       "failed with SEED=%" PRIu64 "\n", seed);

@@ -750,9 +750,8 @@ static void send_request(int run, struct request rq)
 /* Also again, and another one. */
 static void answer_step(int run)
 {
-	static const char *const results[ANSWERS] = {
-		[ANSWER_1] = "1", [ANSWER_2] = "[2]"
-	};
+	static const char *const results[ANSWERS] = { [ANSWER_1] = "1",
+						      [ANSWER_2] = "[2]" };
 	struct client *c = &w.runs[run];
 	enum answer a = dice(3) && c->answered
 				? c->answered

@@ -40,15 +40,20 @@ SUFFIX = {
 }
 TS_PACKAGE, TS_SERVICE = "clients/typescript", "tests/clients/typescript"
 
-# Bugs, no style. bugprone: without those that judge names and layout, and
+# Bugs, no style. bugprone: without those that judge names, layout and C's idioms, and
 # without what gcc's own warnings cover. insecureAPI wants functions of C11's
 # Annex K, which no libc here has.
 CLANG_TIDY = ",".join(
     (
         "-*",
         "bugprone-*",
+        "-bugprone-assignment-in-if-condition",
         "-bugprone-branch-clone",
+        "-bugprone-casting-through-void",
         "-bugprone-easily-swappable-parameters",
+        "-bugprone-inc-dec-in-conditions",
+        "-bugprone-invalid-enum-default-initialization",
+        "-bugprone-multi-level-implicit-pointer-conversion",
         "-bugprone-narrowing-conversions",
         "-bugprone-reserved-identifier",
     )
@@ -146,7 +151,7 @@ def lint_c(root, build, files):
             return True, ""
         dependencies = os.path.join(tempfile.mkdtemp(dir=database), "dependencies")
         more = [f"--extra-arg=-Wp,-MD,{dependencies}", *model_options(source, database)]
-        fine, said = run(["clang-tidy", "-p", database, *options, *more, path], root)
+        fine, said = run(["clang-tidy-22", "-p", database, *options, *more, path], root)
         if fine:
             verdicts.note_pass(key, path, dependencies)
         return fine, said

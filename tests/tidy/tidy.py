@@ -289,7 +289,7 @@ def check_folders(paths):
 
 def check_format(root, files):
     for at in range(0, len(files), 50):
-        run = subprocess.run(["clang-format", "--dry-run", "-Werror"]
+        run = subprocess.run(["clang-format-22", "--dry-run", "-Werror"]
                              + files[at:at + 50], cwd=root,
                              capture_output=True, text=True)
         for m in re.finditer(r"^(\S+?):(\d+):\d+: error: (.*)$", run.stderr,
@@ -302,12 +302,12 @@ def check_format(root, files):
 def server_options():
     """What capture's extension needs: the server's headers, which are not ISO C."""
     folder = subprocess.check_output(["pg_config", "--includedir-server"], text=True).strip()
-    return ["-std=gnu11", "-Wno-pedantic", "-isystem", folder]
+    return ["-std=gnu17", "-Wno-pedantic", "-isystem", folder]
 
 
 def check_alone(root, cc, headers):
     def compile_one(header):
-        return subprocess.run([cc, "-std=c11", "-Wall", "-Wextra", "-Wpedantic",
+        return subprocess.run([cc, "-std=c11" if "/include/treaty/" in header else "-std=c23", "-Wall", "-Wextra", "-Wpedantic",
                                "-Werror", "-D_GNU_SOURCE", "-I.",
                                "-Irm-agent/include", "-Ibrokers/consume/include",
                                "-I/usr/include/postgresql",

@@ -21,7 +21,7 @@ class Verdicts:
     def __init__(self, root):
         self.root = root
         self.folder = Path(subprocess.check_output([CACHE_SCRIPT], text=True).strip(), "clang-tidy")
-        self.version = re.findall(r".*version.*", subprocess.check_output(["clang-tidy", "--version"], text=True))
+        self.version = re.findall(r".*version.*", subprocess.check_output(["clang-tidy-22", "--version"], text=True))
         self.digest = functools.cache(self.digest)
 
     def digest(self, path):

@@ -21,11 +21,8 @@ struct field {
 	size_t at;
 };
 
-#define FIELD(kind, member)                                                    \
-	{                                                                      \
-		kind, offsetof(struct seata_msg, member)                       \
-	}
-#define ANSWER { RESULT, 0 }, FIELD(U8, code)
+#define FIELD(kind, member) { kind, offsetof(struct seata_msg, member) }
+#define ANSWER              { RESULT, 0 }, FIELD(U8, code)
 
 #define FIELDS_MAX 8
 

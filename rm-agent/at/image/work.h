@@ -34,8 +34,8 @@ struct work {
 	bool reads_ahead, looks_ahead;
 	struct description_check check;
 	struct db_stmt look; /* at the home, behind locked rows; may be empty */
-	struct at_behind behind; /* MariaDB: one row's after image … */
-	struct db_stmt join;     /* … with the home; may be empty */
+	struct at_behind behind;         /* MariaDB: one row's after image … */
+	struct db_stmt join;             /* … with the home; may be empty */
 	const struct db_result *derived; /* of .before; see values.h */
 	bool checks_after; /* unproven_refuse_after() will see its rows */
 	/* Set by an attempt that lookup/peek.h may have misled. It fails with E_AGAIN, and the

@@ -20,8 +20,8 @@ enum tally_counter {
 	TALLY_COUNTERS
 };
 
-_Static_assert(TALLY_COUNTERS <= ARRAY_LEN((struct server_counts){ 0 }.n),
-	       "struct server_counts");
+static_assert(TALLY_COUNTERS <= ARRAY_LEN((struct server_counts){ 0 }.n),
+	      "struct server_counts");
 
 static const struct {
 	const char *name;

@@ -52,8 +52,7 @@ static int put_integer(struct treaty_at *at, const MYSQL_BIND *b,
 		break;
 	case MYSQL_TYPE_LONG:
 	case MYSQL_TYPE_INT24:
-		i = u ? (int64_t) * (uint32_t *)b->buffer
-		      : *(int32_t *)b->buffer;
+		i = u ? (int64_t)*(uint32_t *)b->buffer : *(int32_t *)b->buffer;
 		break;
 	default:
 		i = *(int64_t *)b->buffer;

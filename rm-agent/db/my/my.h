@@ -19,10 +19,10 @@ struct my_db;
 
 /* What a transport knows of its session without asking the server. */
 struct my_session_facts {
-	unsigned status; /* SERVER_STATUS_… of the last OK or EOF packet */
-	bool found_rows; /* CLIENT_FOUND_ROWS */
-	const char *database;   /* the current one; "" for none */
-	const char *info;       /* as mysql_info(); may be NULL */
+	unsigned status;      /* SERVER_STATUS_… of the last OK or EOF packet */
+	bool found_rows;      /* CLIENT_FOUND_ROWS */
+	const char *database; /* the current one; "" for none */
+	const char *info;     /* as mysql_info(); may be NULL */
 	uint32_t connection_id; /* of the handshake */
 };
 

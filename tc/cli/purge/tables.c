@@ -26,7 +26,7 @@ static const struct purge_layout {
 #define SHARED     "'gid', 'branch_id', 'op', 'barrier_id', 'create_time'"
 #define IS_BARRIER HAS_COLUMNS(7, SHARED ", 'id', 'reason'")
 #define IS_RESULTS HAS_COLUMNS(6, SHARED ", 'result'")
-#define IS_CALLS   HAS_COLUMNS(5, "'id', 'xid', 'request', 'response', 'created'")
+#define IS_CALLS HAS_COLUMNS(5, "'id', 'xid', 'request', 'response', 'created'")
 
 static const char pg_columns[] =
 	"SELECT n.nspname::text AS sch, c.relname::text AS tab, a.attname::text AS col,"

@@ -33,18 +33,9 @@ struct permit {
 	const char *why;
 };
 
-#define YES                                                                    \
-	{                                                                      \
-		PERMIT_YES, NULL                                               \
-	}
-#define IS_SO                                                                  \
-	{                                                                      \
-		PERMIT_IS_SO, NULL                                             \
-	}
-#define NO(why)                                                                \
-	{                                                                      \
-		PERMIT_NO, why                                                 \
-	}
+#define YES     { PERMIT_YES, NULL }
+#define IS_SO   { PERMIT_IS_SO, NULL }
+#define NO(why) { PERMIT_NO, why }
 
 #define UNDECIDED                                                              \
 	"it is undecided: commit it, roll it back, or wait for its timeout "   \
@@ -56,7 +47,7 @@ struct permit {
 	"no attempt has failed yet: pause it first if you cannot wait"
 #define GOES_ON "phase two is still running: pause it first"
 
-#define ROW(a) [(a)-RQ_STOP]
+#define ROW(a) [(a) - RQ_STOP]
 
 /* clang-format off: one line a rule is what makes this a table. */
 /* What is not written here is forbidden; core_operate_test.c walks all. */

@@ -1,17 +1,8 @@
 #include "tc/core/parts/branch.h"
 
-#define MOVE(to)                                                               \
-	{                                                                      \
-		VERDICT_MOVE, BRANCH_##to                                      \
-	}
-#define STAY                                                                   \
-	{                                                                      \
-		VERDICT_STAY, BRANCH_UNKNOWN                                   \
-	}
-#define REFUSE                                                                 \
-	{                                                                      \
-		VERDICT_REFUSE, BRANCH_UNKNOWN                                 \
-	}
+#define MOVE(to) { VERDICT_MOVE, BRANCH_##to }
+#define STAY     { VERDICT_STAY, BRANCH_UNKNOWN }
+#define REFUSE   { VERDICT_REFUSE, BRANCH_UNKNOWN }
 
 /* A failed command; from any status that still has to be worked on. */
 #define COMMIT_FAILS(s)                                                        \

@@ -1,17 +1,8 @@
 #include "tc/core/parts/gtx.h"
 
-#define MOVE(to)                                                               \
-	{                                                                      \
-		VERDICT_MOVE, GTX_##to                                         \
-	}
-#define STAY                                                                   \
-	{                                                                      \
-		VERDICT_STAY, GTX_UNKNOWN                                      \
-	}
-#define REFUSE                                                                 \
-	{                                                                      \
-		VERDICT_REFUSE, GTX_UNKNOWN                                    \
-	}
+#define MOVE(to) { VERDICT_MOVE, GTX_##to }
+#define STAY     { VERDICT_STAY, GTX_UNKNOWN }
+#define REFUSE   { VERDICT_REFUSE, GTX_UNKNOWN }
 
 #define COMMIT_SIDE(s)                                                         \
 	[s][GTX_EV_COMMIT] = STAY, [s][GTX_EV_COMMIT_ASYNC] = STAY,            \

@@ -81,8 +81,6 @@ struct bytes *body_items(struct http_call *call, struct http_answer *answer,
 			 struct bytes list, size_t *n);
 
 #define FIELD(struct_, member, type, needed, max)                              \
-	{                                                                      \
-#member, type, needed, max, offsetof(struct_, member)          \
-	}
+	{ #member, type, needed, max, offsetof(struct_, member) }
 
 #endif

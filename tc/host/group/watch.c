@@ -11,9 +11,9 @@
 #include <sys/eventfd.h>
 
 #define ROSTER_INTERVAL_MS UINT64_C(2000)
-#define FRESH_MS           100 /* a poll this recent is good enough for a redirect */
-#define QUERY_OVERDUE_MS   1000 /* after this, redirects use the last poll */
-#define PROBE_MS           200  /* the probe's connect timeout */
+#define FRESH_MS 100 /* a poll this recent is good enough for a redirect */
+#define QUERY_OVERDUE_MS 1000 /* after this, redirects use the last poll */
+#define PROBE_MS         200  /* the probe's connect timeout */
 
 #define REPLICA_LATE_MS  1000 /* a shorter wait for a replica is not reported */
 #define REPLICA_DOUBT_MS 2500 /* see is_replica_wait() */

@@ -94,7 +94,7 @@ static void put(struct buf *out, uint64_t changed_ms, struct bytes row)
 /* Its own inverse. */
 static uint64_t id_of_long(uint64_t number)
 {
-	return (uint64_t) - (int64_t)number;
+	return (uint64_t)-(int64_t)number;
 }
 
 static int write_long(struct store_sqlite *s, enum row_table table,

@@ -7,7 +7,6 @@
  * so it also runs on the library of an earlier release.
  */
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <treaty/mysql.h>
 #include <treaty/pq.h>
@@ -38,8 +37,8 @@ struct load_client {
 
 struct transfer_way {
 	const char *name;
-	bool global; /* runs inside treaty_begin() … treaty_commit() */
-	void (*start)(void);                  /* once; may be NULL */
+	bool global;         /* runs inside treaty_begin() … treaty_commit() */
+	void (*start)(void); /* once; may be NULL */
 	void (*open)(struct load_client *c);  /* once connected */
 	void (*close)(struct load_client *c); /* may be NULL */
 	/* False after a lock conflict or a decline; any other failure ends the program. */
@@ -52,6 +51,6 @@ extern struct treaty *load_agent;
 /* NULL: there is none of that name. */
 const struct transfer_way *transfer_way_find(const char *name);
 void load_connect(struct load_client *c);
-_Noreturn void load_fail(const char *what, const char *why);
+[[noreturn]] void load_fail(const char *what, const char *why);
 
 #endif

@@ -311,7 +311,7 @@ static int tcc_try(void *ctx, struct treaty_tcc *op, void *client)
 
 static enum treaty_tcc_outcome tcc_confirm(void *ctx, struct treaty_tcc *op)
 {
-	static _Thread_local struct load_client worker;
+	static thread_local struct load_client worker;
 	const struct tcc_side *side = ctx;
 
 	if (!worker.my)

@@ -439,7 +439,7 @@ static void test_postgresql_overloads_builtin_names(void **state)
 		"CREATE FUNCTION round(float8, int) RETURNS numeric LANGUAGE sql"
 		" AS 'SELECT round($1::numeric, $2)'");
 	tx = at_desk_begin(&w.desk);
-	for (int explicit = 0; explicit <= 1; explicit ++) {
+	for (int explicit = 0; explicit <= 1; explicit++) {
 		if (explicit)
 			world_exec(&w, "BEGIN", OK);
 		expect_function_refused(&w, "SELECT reverse(7)");

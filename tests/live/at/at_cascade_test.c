@@ -25,11 +25,11 @@ struct family {
 	const char *refusal; /* part of the message; NULL: protected */
 };
 
-#define KEY        " (id int PRIMARY KEY"
-#define FK(c, t)   ", " c " int, FOREIGN KEY (" c ") REFERENCES " t " (id)"
-#define CASCADE    " ON DELETE CASCADE"
-#define SET_NULL   " ON DELETE SET NULL"
-#define A          "CREATE TABLE a" KEY ");\nINSERT INTO a VALUES (1), (2), (3);\n"
+#define KEY      " (id int PRIMARY KEY"
+#define FK(c, t) ", " c " int, FOREIGN KEY (" c ") REFERENCES " t " (id)"
+#define CASCADE  " ON DELETE CASCADE"
+#define SET_NULL " ON DELETE SET NULL"
+#define A "CREATE TABLE a" KEY ");\nINSERT INTO a VALUES (1), (2), (3);\n"
 #define B_OF_A(on) "CREATE TABLE b" KEY FK("a", "a") on ");\n"
 #define B_ROWS     "INSERT INTO b VALUES (1, 1), (2, 1), (3, 2);\n"
 #define NEXT       ";\n"

@@ -28,14 +28,8 @@ struct pair {
 	const char *first, *second;
 };
 
-#define WAITS(first, second)                                                   \
-	{                                                                      \
-		true, first, second                                            \
-	}
-#define RUNS(first, second)                                                    \
-	{                                                                      \
-		false, first, second                                           \
-	}
+#define WAITS(first, second) { true, first, second }
+#define RUNS(first, second)  { false, first, second }
 
 /* Its tables are p, and c if there are two. */
 struct scene {

@@ -349,10 +349,8 @@ static bool close_world(struct gate_world *w)
 }
 
 #define ON(world, test)                                                        \
-	{                                                                      \
-#test " " #world, test, connect_clients, disconnect_clients,   \
-			&(world)                                               \
-	}
+	{ #test " " #world, test, connect_clients, disconnect_clients,         \
+	  &(world) }
 #define ON_BOTH(test) ON(on_pg, test), ON(on_my, test)
 
 int main(void)

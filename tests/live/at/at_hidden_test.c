@@ -599,7 +599,7 @@ static void test_the_server_reports_what_the_catalog_withholds(void **state)
 
 		open_with_ledger(&w, cases[i].which);
 		world_sql(&w, cases[i].setup);
-		for (int explicit = 0; explicit <= 1; explicit ++) {
+		for (int explicit = 0; explicit <= 1; explicit++) {
 			const int64_t before = total(&w);
 			struct treaty_tx *tx;
 			int rc;

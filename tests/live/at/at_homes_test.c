@@ -112,7 +112,7 @@ static void drop_line(void *ctx, struct bytes line)
 	(void)line;
 }
 
-static _Noreturn void serve(const char *mode, const char *address)
+[[noreturn]] static void serve(const char *mode, const char *address)
 {
 	struct mover m = { .seed = (uint64_t)getpid() };
 

@@ -96,7 +96,7 @@ static void verdicts(struct db *db, const char *name, int insert, int update,
 
 	if (t.on_insert != (enum catalog_verdict)insert ||
 	    t.on_update != (enum catalog_verdict)update ||
-	    t.on_delete != (enum catalog_verdict) delete)
+	    t.on_delete != (enum catalog_verdict)delete)
 		fail_msg("%s: %d %d %d: %.*s", name, t.on_insert, t.on_update,
 			 t.on_delete, (int)t.why.len, (const char *)t.why.data);
 }

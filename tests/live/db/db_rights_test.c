@@ -116,7 +116,7 @@ static void verdicts(const char *name, int insert, int update, int delete,
 
 	if (t.on_insert != (enum catalog_verdict)insert ||
 	    t.on_update != (enum catalog_verdict)update ||
-	    t.on_delete != (enum catalog_verdict) delete ||
+	    t.on_delete != (enum catalog_verdict)delete ||
 	    (*why && !value_contains((struct value){ VALUE_TEXT, t.why }, why)))
 		fail_msg("%s: %d %d %d: \"%.*s\", not \"%s\"", name,
 			 t.on_insert, t.on_update, t.on_delete, (int)t.why.len,

@@ -41,7 +41,7 @@ static enum treaty_msg_answer on_message(void *ctx, struct treaty_delivery *d)
 	return TREATY_MSG_LATER;
 }
 
-static _Noreturn void serve(char *mode, const char *address)
+[[noreturn]] static void serve(char *mode, const char *address)
 {
 	const struct treaty_msg_consumer c = { .size = sizeof c,
 					       .on_message = on_message };

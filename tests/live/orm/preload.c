@@ -7,7 +7,7 @@
 
 static struct treaty *handle;
 static struct treaty_tx *tx;
-static _Thread_local bool inside;
+static thread_local bool inside;
 
 bool preload_enter(void)
 {

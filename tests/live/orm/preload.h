@@ -34,7 +34,7 @@ void preload_check(int rc);
 
 /* The function that ours hides. */
 void (*preload_real(const char *name))(void);
-#define REAL(name) ((__typeof__(&(name)))preload_real(#name))
+#define REAL(name) ((typeof(&(name)))preload_real(#name))
 
 /* name() calls treaty_name(). */
 #define THROUGH_TREATY(type, name, params, ...)                                \

@@ -18,7 +18,7 @@ w = ProxyWorld(source, treatyd, treaty, None, kinds=("mysql",))
 dsn = w.dsn["mysql"]
 program = os.path.join(w.folder, "service")
 output(
-    *("c++", "-std=c++17", "-Wall", "-Wextra", "-Werror", "-pthread", "-o", program),
+    *("c++", "-std=c++23", "-Wall", "-Wextra", "-Werror", "-pthread", "-o", program),
     *(f"{source}/tests/live/cxx/service.cc", f"-I{source}/rm-agent/include"),
     *(library, f"-Wl,-rpath,{os.path.dirname(library)}"),
     *output("pkg-config", "--cflags", "--libs", "cpp-httplib", "libmariadb", "sqlite3").split(),

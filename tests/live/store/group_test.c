@@ -207,11 +207,11 @@ static void assert_says(int i, const char *path, const char *text)
 }
 
 /* The one that is ready; but for `not`. */
-static int leader_but(int not )
+static int leader_but(int not)
 {
 	for (int ms = 0; ms < PATIENCE_MS; ms += 10) {
 		for (int i = 0; i < NODES; i++)
-			if (i != not &&g.d[i].pid &&
+			if (i != not && g.d[i].pid &&
 			    code_of(i, "/readyz") == 200)
 				return i;
 		live_nap(10);

@@ -3,8 +3,6 @@
 
 /* Puts a test's PostgreSQL database under capture, and lists what capture may refuse. */
 
-#include <stdbool.h>
-
 enum captured {
 	CAPTURED_NOT,
 	/* --capture: a rollback may use session_replication_role. */

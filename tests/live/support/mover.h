@@ -37,8 +37,8 @@ struct mover {
 	_Atomic int fail_after;  /* … or done */
 	_Atomic int fail_back;   /* so many compensations are unknown, done */
 	_Atomic int meet;        /* actions wait until so many are at work */
-	_Atomic int held;  /* … and until this is 0, before their work */
-	_Atomic int stall; /* actions do not come back; tell on stdout */
+	_Atomic int held;        /* … and until this is 0, before their work */
+	_Atomic int stall;       /* actions do not come back; tell on stdout */
 
 	/* What happened. */
 	_Atomic int actions, compensations; /* calls */

@@ -40,7 +40,7 @@ static bool is_listening(int port)
 	return is;
 }
 
-static _Noreturn void exec_proxy(const struct proxied *p, const char **args)
+[[noreturn]] static void exec_proxy(const struct proxied *p, const char **args)
 {
 	int fd = open(p->log, O_WRONLY | O_CREAT | O_APPEND, 0600);
 

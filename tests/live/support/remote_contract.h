@@ -490,7 +490,7 @@ static inline struct bytes long_text(size_t len)
 
 	assert_true(len <= sizeof text);
 	for (size_t i = 0; text[0] == 0 && i < sizeof text; i++)
-		text[i] = (uint8_t) "'\\\0x"[i % 4];
+		text[i] = (uint8_t)"'\\\0x"[i % 4];
 	return (struct bytes){ text, len };
 }
 

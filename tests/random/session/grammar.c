@@ -17,7 +17,7 @@ enum {
  * a side effect in its condition, or reads what Treaty's own statements overwrite. */
 #define REFUSABLE TRAIT_BIT(TRAITS)
 
-_Static_assert(TRAITS < 64, "REFUSABLE needs a bit");
+static_assert(TRAITS < 64, "REFUSABLE needs a bit");
 
 /*
  * In a rule's text, [name] is a symbol, {a~b} a choice, ^ a digit from 1 to 9, and #

@@ -312,10 +312,7 @@ static const struct line {
 	int decide[5];
 	bool has_branch;
 } lines[] = {
-#define LINE(state, ...)                                                       \
-	{                                                                      \
-#state, state, __VA_ARGS__                                     \
-	}
+#define LINE(state, ...) { #state, state, __VA_ARGS__ }
 	LINE(open_, { N, OK, N, N, N }, { N, OK, N, INV, N },
 	     { OK, OK, N, N, INV }, true),
 	LINE(first, { OK, OK, N, N, N }, { OK, OK, N, INV, N },

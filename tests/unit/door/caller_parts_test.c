@@ -766,7 +766,7 @@ static void put_encoded_body(struct buf *out, uint64_t *seed, const char *value)
 		buf_put_text(out, big_endian ? "\xfe\xff" : "\xff\xfe");
 	for (size_t i = 0; text[i / 2]; i++)
 		buf_put_u8(out, i % 2 == big_endian ? (uint8_t)text[i / 2]
-				: utf16             ? 0
+				: utf16 ? 0
 					: (uint8_t)random_next(seed));
 }
 

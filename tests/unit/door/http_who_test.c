@@ -13,7 +13,7 @@ struct visitor {
 	const char *name;
 	const char *may; /* letters of actions, in their order */
 	enum http_problem refusal;
-	char bearer[API_TOKEN_LEN + 8];
+	char bearer[API_TOKEN_LEN + 9];
 	char cookie[SECRET_TEXT_LEN + 1];
 	char csrf[SECRET_TEXT_LEN + 1];
 };

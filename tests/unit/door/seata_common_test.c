@@ -325,14 +325,8 @@ static bool meets(enum dialect dialect, const struct column_case *c, size_t n,
 	return yes;
 }
 
-#define INT(value)                                                             \
-	{                                                                      \
-		"int", VALUE_INT, false, false, value                          \
-	}
-#define TEXT(value)                                                            \
-	{                                                                      \
-		"varchar(20)", VALUE_TEXT, true, false, value                  \
-	}
+#define INT(value)  { "int", VALUE_INT, false, false, value }
+#define TEXT(value) { "varchar(20)", VALUE_TEXT, true, false, value }
 
 static void test_a_row_has_one_lock_for_both(void **state)
 {

@@ -11,10 +11,7 @@
 
 #define XID "10.0.0.1:8091:42"
 /* BYTES() for what is static. */
-#define T(text)                                                                \
-	{                                                                      \
-		(const uint8_t *)("" text), sizeof(text) - 1                   \
-	}
+#define T(text) { (const uint8_t *)("" text), sizeof(text) - 1 }
 
 struct golden {
 	const char *hex;

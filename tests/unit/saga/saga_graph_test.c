@@ -14,10 +14,8 @@
  * takes them, and what is refused before it is asked. */
 
 #define STEP(...)                                                              \
-	&(struct treaty_saga_step)                                             \
-	{                                                                      \
-		.size = sizeof(struct treaty_saga_step), __VA_ARGS__           \
-	}
+	&(struct treaty_saga_step){ .size = sizeof(struct treaty_saga_step),   \
+				    __VA_ARGS__ }
 
 /* What the coordinator says to it; freed by saga_def_free(). */
 static struct saga_def *read_back(const char *json)

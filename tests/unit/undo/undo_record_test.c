@@ -145,13 +145,7 @@ static size_t round_trip(struct fixture *f)
 
 /* ---- values ---- */
 
-#define V(type, text)                                                          \
-	{                                                                      \
-		type,                                                          \
-		{                                                              \
-			(const uint8_t *)(text), sizeof(text) - 1              \
-		}                                                              \
-	}
+#define V(type, text) { type, { (const uint8_t *)(text), sizeof(text) - 1 } }
 
 static const struct {
 	enum value_type class;

@@ -30,15 +30,9 @@ struct db {
 #define TABLES 4
 
 #define COL(n, cls, flag)                                                      \
-	{                                                                      \
-		.name = { (const uint8_t *)(n), sizeof(n) - 1 }, .class = cls, \
-		flag                                                           \
-	}
-#define PLAIN .nullable = false
-#define NAME(n)                                                                \
-	{                                                                      \
-		(const uint8_t *)(n), sizeof(n) - 1                            \
-	}
+	{ .name = { (const uint8_t *)(n), sizeof(n) - 1 }, .class = cls, flag }
+#define PLAIN   .nullable = false
+#define NAME(n) { (const uint8_t *)(n), sizeof(n) - 1 }
 
 static const struct column a_columns[] = {
 	COL("id", VALUE_INT, PLAIN),

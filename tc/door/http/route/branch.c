@@ -35,10 +35,7 @@ struct branch {
 };
 
 #define DELIVERY(member, type, max)                                            \
-	{                                                                      \
-#member, type, false, max,                                     \
-			offsetof(struct branch, delivery.member)               \
-	}
+	{ #member, type, false, max, offsetof(struct branch, delivery.member) }
 
 static const struct field members[] = {
 	FIELD(struct branch, mode, FIELD_TEXT, true, 20),

@@ -21,10 +21,9 @@ static const struct known {
 	size_t count; /* in headers; 0: none */
 } known[] = {
 #define COUNTED(name, member, number)                                          \
-	{                                                                      \
-		{ (const uint8_t *)(name), sizeof(name) - 1 },                 \
-			offsetof(struct http_call, member), number             \
-	}
+	{ { (const uint8_t *)(name), sizeof(name) - 1 },                       \
+	  offsetof(struct http_call, member),                                  \
+	  number }
 #define KNOWN(name, member) COUNTED(name, member, 0)
 #define NUMBER(member)      offsetof(struct headers, member)
 	COUNTED(MHD_HTTP_HEADER_HOST, host, NUMBER(hosts)),

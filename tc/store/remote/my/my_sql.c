@@ -171,8 +171,8 @@
 
 #define PRUNE_STORIES                                                          \
 	FIND_FINISHED                                                          \
-	"lines_yet - its_lines < $1 OR ended_ms < $2" THE_LAST PRUNE           \
-		PRUNE_LINES ";"                                                \
+	"lines_yet - its_lines < $1 OR ended_ms < $2" THE_LAST                 \
+		PRUNE PRUNE_LINES ";"                                          \
 	"UPDATE treaty_archive a SET n_lines = 0, story = '' "                 \
 	"WHERE n_lines > 0 AND " UP_TO_LAST PRUNED "GREATEST(@ms, 0)"
 

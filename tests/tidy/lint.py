@@ -58,7 +58,8 @@ CLANG_TIDY = ",".join(
         "-bugprone-reserved-identifier",
     )
 )
-ANALYZER = ",clang-analyzer-*,-clang-analyzer-security.insecureAPI.*"
+# VAList does not know C23's va_start().
+ANALYZER = ",clang-analyzer-*,-clang-analyzer-security.insecureAPI.*,-clang-analyzer-security.VAList"
 # The analyzer sees one file at a time. What these functions of ours return, it
 # must know, or it takes a failure for a success: NAME.model is NAME in short.
 MODELS = f"{HERE}/models"
@@ -142,6 +143,7 @@ def lint_c(root, build, files):
     def one(path):
         checks = CLANG_TIDY + (ANALYZER if path in analyzed else "")
         options = ["--quiet", *known, "--checks=" + checks, "--config={}", "--warnings-as-errors=*"]
+        options += ["--header-filter=^$"]  # a new header has its own run, and an old one is left alone
         source = os.path.join(root, path)
         entry = commands.get(source) or commands.get(source.removesuffix(".h") + ".c") or {}
         if not entry and path.startswith("capture/"):  # clang-tidy would guess another folder's command

@@ -121,7 +121,7 @@ static int poll_waiters(struct capture_waiters *w, struct db *db,
 				  ", NULL, NULL, NULL FROM treaty_at.waiters()",
 			NULL, arena, &waiters);
 	has_drain =
-		db_value(&head, 0, WAITERS_HEAD_FIELDS + DRAIN_ID).data.len > 0;
+		db_value(&head, 0, (size_t)WAITERS_HEAD_FIELDS + DRAIN_ID).data.len > 0;
 	if (rc != OK || (!busy && has_drain == w->has_drain &&
 			 clock_ms() - w->reported_ms < IDLE_REPORT_MS))
 		return rc;

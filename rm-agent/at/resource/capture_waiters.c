@@ -120,8 +120,8 @@ static int poll_waiters(struct capture_waiters *w, struct db *db,
 				: "SELECT " WAITER_COLUMNS
 				  ", NULL, NULL, NULL FROM treaty_at.waiters()",
 			NULL, arena, &waiters);
-	has_drain =
-		db_value(&head, 0, (size_t)WAITERS_HEAD_FIELDS + DRAIN_ID).data.len > 0;
+	has_drain = db_value(&head, 0, (size_t)WAITERS_HEAD_FIELDS + DRAIN_ID)
+			    .data.len > 0;
 	if (rc != OK || (!busy && has_drain == w->has_drain &&
 			 clock_ms() - w->reported_ms < IDLE_REPORT_MS))
 		return rc;

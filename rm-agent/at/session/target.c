@@ -352,6 +352,9 @@ static int load(struct targets *all, struct target *t, struct db *db,
 		memcpy(t->tallied_ms, facts.tallied_ms, sizeof t->tallied_ms);
 	}
 	t->definition = facts.definition;
+	if (!facts.table && targets_find_facts(all, db, SHARED_READ_TABLE,
+					       schema, name, &facts))
+		t->seen_ms = facts.true_ms;
 	t->source = facts.table ? facts.table : shared_table_new();
 	if (!t->source)
 		return E_NOMEM;
@@ -372,6 +375,9 @@ static int load(struct targets *all, struct target *t, struct db *db,
 		return rc;
 	t->cat = t->source->cat;
 	t->table = t->cat.table;
+	/* Without a time, so that another connection checks it first. That is cheaper than a load. */
+	if (!facts.table && target_is_only_read(t))
+		targets_share(all, t);
 	return describe_select(t);
 }
 

@@ -622,6 +622,23 @@ def a_join_with_a_quiet_table_takes_no_further_query(db: Database) -> None:
             check_equal(f"none beside {change}", min(count_lookups(reader) for _ in range(5)) == 0, is_quiet)
 
 
+def connections_share_the_description_of_a_table_that_is_only_read(db: Database) -> None:
+    if db.kind == PG:
+        return
+    db.admin.run("CREATE TABLE region (id int PRIMARY KEY, n int)", "INSERT INTO region VALUES (1, 1)")
+
+    def count_catalog_reads() -> int:
+        with block(reader := Session(MY, instant.dsn[MY]), "SELECT SUM(n) FROM region"):
+            status = reader.client.query("SHOW SESSION STATUS WHERE Variable_name IN ('Com_select', 'Com_show_fields')")
+        return sum(int(row[1]) for row in status.rows)
+
+    first, second = count_catalog_reads(), count_catalog_reads()
+    check("the second connection asks less", second < first, (first, second))
+    db.admin.run("ALTER TABLE region ADD twice int AS (2 * n)")
+    with block(db.holder, "UPDATE region SET n = 2"), block(reader := Session(MY, instant.dsn[MY])):
+        check("a new one sees DDL at once", reader.ask("SELECT SUM(twice) FROM region").error in CONFLICTS)
+
+
 def no_kind_of_read_shows_an_undecided_row(db: Database) -> None:
     """Each change is rolled back, so each read must give what it gave before, or a conflict."""
     if db.kind == PG:
@@ -789,6 +806,7 @@ CASES = [
     a_scan_waits_only_for_rows_that_it_may_use,
     a_scan_is_narrowed_by_ranges_and_columns,
     a_join_with_a_quiet_table_takes_no_further_query,
+    connections_share_the_description_of_a_table_that_is_only_read,
     no_kind_of_read_shows_an_undecided_row,
     no_read_of_postgresql_shows_an_undecided_row,
     a_scan_of_a_busy_table_does_not_starve,

@@ -83,7 +83,8 @@ static void put_text_cell(struct buf *out, struct bytes text, bool trusted)
 static void put_json_cell(struct buf *out, struct bytes value, bool trusted,
 			  struct buf *room)
 {
-	const enum json_type type = value.len > 0 ? json_type(value) : JSON_NULL;
+	const enum json_type type =
+		value.len > 0 ? json_type(value) : JSON_NULL;
 
 	switch (type) {
 	case JSON_NULL:

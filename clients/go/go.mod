@@ -1,3 +1,3 @@
 module treaty.invalid/treaty
 
-go 1.19
+go 1.27.0

@@ -1,6 +1,6 @@
 module treaty.invalid/fleet
 
-go 1.19
+go 1.27.0
 
 require treaty.invalid/treaty v0.9.0
 

@@ -1,12 +1,12 @@
 module treaty.invalid/checkout/user
 
-go 1.19
+go 1.27.0
 
 require (
-	github.com/go-sql-driver/mysql v1.8.1
+	github.com/go-sql-driver/mysql v1.11.0
 	treaty.invalid/treaty v0.9.0
 )
 
-require filippo.io/edwards25519 v1.1.0 // indirect
+require filippo.io/edwards25519 v1.2.0 // indirect
 
 replace treaty.invalid/treaty => ../../../../clients/go

@@ -52,7 +52,7 @@ func (l local[T]) confirmAndStore(ctx context.Context, c *Call, store func(conte
 // storeLate stores the result of work that has committed through its driver, because
 // the retry will be a duplicate. It returns false if a committed row may still lack its result.
 func (b *Barrier[T]) storeLate(ctx context.Context, a pendingRow[T]) bool {
-	ctx, cancel := context.WithTimeout(uncancelled{ctx}, cleanupTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTime)
 	defer cancel()
 	c := a.call
 	err := b.transact(ctx, func(ctx context.Context, tx local[T]) error {
@@ -77,7 +77,7 @@ func (b *Barrier[T]) storeLate(ctx context.Context, a pendingRow[T]) bool {
 // markIfPartial reports whether the row of failed work has survived its rollback.
 // Unmarked, that row would make the retry succeed and the compensation run.
 func (b *Barrier[T]) markIfPartial(ctx context.Context, a pendingRow[T]) (survived bool) {
-	ctx, cancel := context.WithTimeout(uncancelled{ctx}, cleanupTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTime)
 	defer cancel()
 	c := a.call
 	err := b.transact(ctx, func(ctx context.Context, tx local[T]) error {

@@ -1,6 +1,7 @@
 package treaty
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -114,12 +115,7 @@ func New(config Config) (*Client, error) {
 }
 
 func coordinatorURL(option string) string {
-	for _, list := range []string{option, os.Getenv("TREATY_COORDINATOR_URL"), os.Getenv("TREATY_SERVER")} {
-		if list != "" {
-			return list
-		}
-	}
-	return "http://127.0.0.1:7091"
+	return cmp.Or(option, os.Getenv("TREATY_COORDINATOR_URL"), os.Getenv("TREATY_SERVER"), "http://127.0.0.1:7091")
 }
 
 // Close closes the client's idle connections.
@@ -172,11 +168,7 @@ func tlsFromEnvironment() (*tls.Config, error) {
 		}
 	}
 	if file := os.Getenv("TREATY_CERT"); file != "" {
-		key := os.Getenv("TREATY_KEY")
-		if key == "" {
-			key = file
-		}
-		certificate, err := tls.LoadX509KeyPair(file, key)
+		certificate, err := tls.LoadX509KeyPair(file, cmp.Or(os.Getenv("TREATY_KEY"), file))
 		if err != nil {
 			return nil, fmt.Errorf("TREATY_CERT and TREATY_KEY: %w", err)
 		}

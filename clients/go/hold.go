@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"sync"
@@ -115,12 +116,8 @@ func (h *heldResponse) mark(header http.Header, status int) {
 }
 
 func replaceHeader(to, from http.Header) {
-	for name := range to {
-		delete(to, name)
-	}
-	for name, values := range from {
-		to[name] = values
-	}
+	clear(to)
+	maps.Copy(to, from)
 }
 
 // start sets the status, unless it is set.

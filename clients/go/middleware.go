@@ -100,7 +100,7 @@ func MiddlewareWith(next http.Handler, options MiddlewareOptions) http.Handler {
 		xid := ""
 		for _, name := range xidHeaders {
 			for _, list := range r.Header.Values(name) {
-				for _, value := range strings.Split(list, ",") {
+				for value := range strings.SplitSeq(list, ",") {
 					value = strings.Trim(value, " \t")
 					if checkXID(value) != nil || xid != "" && value != xid {
 						http.Error(w, "the TX_XID and TX-XID headers must name one xid, as host:port:number", http.StatusBadRequest)

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"runtime/debug"
 	"strings"
@@ -181,10 +182,10 @@ func (o *Once) HandlerWith(next http.Handler, options OnceOptions) http.Handler 
 			s.Queues.Store(outer.Queues.Load())
 			return s
 		}
-		ctx := uncancelled{r.Context()}
+		ctx := context.WithoutCancel(r.Context())
 		if outer.Execution != nil {
 			// These rows open no key, or a replay whose response is lost would roll the transaction back.
-			ctx.Context = scope.With(r.Context(), newScope())
+			ctx = scope.With(ctx, newScope())
 			outer.Delegate()
 		}
 		store := func(response storedResponse) error {
@@ -277,7 +278,7 @@ type responseRecorder struct {
 }
 
 func newResponseRecorder() *responseRecorder {
-	return &responseRecorder{storedResponse: storedResponse{Headers: [][2]string{}, Body: []byte{}}, header: http.Header{}}
+	return &responseRecorder{Headers: [][2]string{}, Body: []byte{}, header: http.Header{}}
 }
 
 func errorResponse(status int, name, message string) storedResponse {
@@ -322,9 +323,7 @@ func (w *responseRecorder) WriteHeader(status int) {
 				logf(nil, "treaty: treaty_calls keeps a success for a call that failed: %v", err)
 			}
 		}
-		for name, values := range w.header {
-			w.outer.Header()[name] = values
-		}
+		maps.Copy(w.outer.Header(), w.header)
 		w.outer.WriteHeader(status)
 		return
 	}

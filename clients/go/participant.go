@@ -257,7 +257,7 @@ func (b *Barrier[T]) respond(w http.ResponseWriter, c *Call, body []byte, err er
 		logf(b.ErrorLog, "treaty: %s of %s, branch %s, failed: %v", c.Op, c.XID, c.BranchID, err)
 		status = http.StatusInternalServerError
 		refusal = &Refusal{"Internal", c.Op + " failed with " + errorType(err) + "; see the participant's log"}
-		if found := (*diagnosis)(nil); errors.As(err, &found) {
+		if found, ok := errors.AsType[*diagnosis](err); ok {
 			refusal = &Refusal{found.code, found.Error()}
 		}
 	case body == nil:

@@ -54,9 +54,7 @@ func milliseconds(d time.Duration) int64 {
 
 func randomBytes(n int) []byte {
 	b := make([]byte, n)
-	if _, err := rand.Read(b); err != nil {
-		panic(err)
-	}
+	rand.Read(b) // it never fails
 	return b
 }
 
@@ -132,9 +130,7 @@ func (c *Client) do(ctx context.Context, r request, out any) error {
 		if time.Until(deadline) < pause || !sleep(ctx, pause) {
 			break
 		}
-		if backoff *= 2; backoff > backoffMax {
-			backoff = backoffMax
-		}
+		backoff = min(2*backoff, backoffMax)
 		// The position advances by itself, so that a standby that redirects to
 		// a dead leader cannot hide the other servers.
 		if c.servers[position] == server {
@@ -149,7 +145,7 @@ func (c *Client) do(ctx context.Context, r request, out any) error {
 }
 
 func isPrintable(text string) bool {
-	return strings.IndexFunc(text, func(c rune) bool { return c < ' ' || c > '~' }) < 0
+	return !strings.ContainsFunc(text, func(c rune) bool { return c < ' ' || c > '~' })
 }
 
 func (r request) encode() (path string, body []byte, err error) {
@@ -287,10 +283,8 @@ func jitter(backoff time.Duration) time.Duration {
 }
 
 func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(d):
 		return true
 	case <-ctx.Done():
 		return false

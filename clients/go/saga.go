@@ -91,7 +91,7 @@ func (c *Client) StartSaga(ctx context.Context, saga Saga) (state SagaState, err
 		"wait_ms":      optional(milliseconds(saga.Wait)),
 		"application":  optional(c.application),
 	}}, &state)
-	if e := (*Error)(nil); errors.As(err, &e) && e.Key == "" {
+	if e, ok := errors.AsType[*Error](err); ok && e.Key == "" {
 		e.Key = saga.BusinessKey
 	}
 	return state, err

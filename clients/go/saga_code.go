@@ -57,7 +57,7 @@ func (s SagaFunc[T, In]) Handler(b *Barrier[T]) http.Handler {
 		}
 		call, err := readCall(w, r)
 		// A step may outlast its call: the coordinator hangs up, and asks again.
-		f := &Flow[T]{ctx: uncancelled{r.Context()}, barrier: b, errorLog: b.ErrorLog, call: call, began: time.Now()}
+		f := &Flow[T]{ctx: context.WithoutCancel(r.Context()), barrier: b, errorLog: b.ErrorLog, call: call, began: time.Now()}
 		if err != nil || call.Decode(&f.request) != nil || f.request.Journal == nil ||
 			call.Op != "action" && (call.Op != "compensate" || f.request.Step == nil) {
 			http.Error(w, "this URL serves only a saga as code", http.StatusBadRequest)
@@ -266,10 +266,7 @@ func WaitWithUndo[T, R any](f *Flow[T], name string, timeout time.Duration, undo
 }
 
 func pausePlan(kind, name string, d time.Duration) sagaPlan {
-	if d < 0 {
-		d = 0
-	}
-	return sagaPlan{Kind: kind, Name: name, MS: milliseconds(d)}
+	return sagaPlan{Kind: kind, Name: name, MS: milliseconds(max(d, 0))}
 }
 
 func (f *Flow[T]) pause(plan sagaPlan, out any) error {
@@ -628,7 +625,7 @@ func marshalsItself(v reflect.Value) bool {
 	if v.CanAddr() && t.Kind() != reflect.Pointer {
 		t = reflect.PointerTo(t)
 	}
-	return t.Implements(reflect.TypeOf(new(json.Marshaler)).Elem()) || t.Implements(reflect.TypeOf(new(encoding.TextMarshaler)).Elem())
+	return t.Implements(reflect.TypeFor[json.Marshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
 }
 
 // outcomeCall is the key of the step's stored outcome. Each round of attempts has
@@ -650,11 +647,9 @@ const (
 
 // transactSoon runs work unless the pool keeps it waiting.
 func (f *Flow[T]) transactSoon(timeout time.Duration, work func(context.Context, local[T]) error) error {
-	wait := timeout / 2
-	if timeout == 0 || wait > poolWaitMax {
-		wait = poolWaitMax
-	} else if wait < poolWaitMin {
-		wait = poolWaitMin
+	wait := poolWaitMax
+	if timeout != 0 {
+		wait = min(max(timeout/2, poolWaitMin), poolWaitMax)
 	}
 	ctx, cancel := context.WithCancel(f.ctx)
 	defer cancel()
@@ -738,11 +733,10 @@ func (f *Flow[T]) act(plan sagaPlan, entry *journalEntry, scratch any, action fu
 			return json.Unmarshal(outcome, entry)
 		})
 	})
-	var refusal *Refusal
-	if !errors.As(err, &refusal) {
-		return err
+	if refusal, ok := errors.AsType[*Refusal](err); ok {
+		return refuse(refusalName(refusal), refusal.Message)
 	}
-	return refuse(refusalName(refusal), refusal.Message)
+	return err
 }
 
 var errDiscard = errors.New("roll back")

@@ -85,11 +85,9 @@ func TestALoopThatIgnoresErrPausedEnds(t *testing.T) {
 	}
 	inGoroutine := func(f *Flow[int], _ any) (any, error) {
 		var done sync.WaitGroup
-		done.Add(1)
-		go func() {
-			defer done.Done()
+		done.Go(func() {
 			_, _ = spin(f, nil)
-		}()
+		})
 		done.Wait()
 		return nil, nil
 	}

@@ -20,7 +20,7 @@ func containers(v reflect.Value) []reflect.Value {
 	array.Index(0).Set(v)
 	record := reflect.New(reflect.StructOf([]reflect.StructField{{Name: "Field", Type: v.Type()}})).Elem()
 	record.Field(0).Set(v)
-	table := reflect.MakeMap(reflect.MapOf(reflect.TypeOf(0), v.Type()))
+	table := reflect.MakeMap(reflect.MapOf(reflect.TypeFor[int](), v.Type()))
 	table.SetMapIndex(reflect.ValueOf(1), v)
 	return []reflect.Value{pointer, array, array.Slice(0, 1), record, table}
 }

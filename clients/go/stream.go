@@ -98,11 +98,9 @@ func (b *watchedBody) Close() error {
 	b.closed = true
 	b.changed.Broadcast()
 	b.changed.L.Unlock()
-	timer := time.NewTimer(settleTime)
-	defer timer.Stop()
 	select {
 	case <-b.done:
-	case <-timer.C:
+	case <-time.After(settleTime):
 	}
 	return b.inner.Close()
 }

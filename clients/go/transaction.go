@@ -147,8 +147,7 @@ func (c *Client) runBlock(ctx context.Context, endBlock func(), options TxOption
 	if err != nil {
 		// The history shows the type alone, because the text may hold private data.
 		why = fmt.Sprintf("the block returned %T", err)
-		var e *Error
-		if began && errors.As(err, &e) && e.Kind == ErrUnknown && e.XID == xid && e.Op != "commit" {
+		if e, ok := errors.AsType[*Error](err); ok && began && e.Kind == ErrUnknown && e.XID == xid && e.Op != "commit" {
 			// Whatever became of that branch, this transaction will never commit.
 			return &Error{Kind: ErrRolledBack, Op: "transaction", XID: xid, Detail: err.Error(), Err: e.Err}
 		}
@@ -233,7 +232,7 @@ func (c *Client) runCallback(ctx context.Context, callback scope.Callback) {
 			logf(c.errorLog, "treaty: a callback of %s panicked: %v\n%s", XID(ctx), cause, debug.Stack())
 		}
 	}()
-	if err := callback.Run(Outside(uncancelled{ctx})); err != nil {
+	if err := callback.Run(Outside(context.WithoutCancel(ctx))); err != nil {
 		logf(c.errorLog, "treaty: a callback of %s failed: %v", XID(ctx), err)
 	}
 }
@@ -295,9 +294,7 @@ func (c *Client) RetryWith(ctx context.Context, name string, options RetryOption
 		if !sleep(ctx, jitter(backoff)) {
 			return conflict
 		}
-		if backoff *= 2; backoff > retryBackoffMax {
-			backoff = retryBackoffMax
-		}
+		backoff = min(2*backoff, retryBackoffMax)
 	}
 }
 
@@ -340,7 +337,7 @@ func (c *Client) awaitUndo(ctx context.Context, xid string) string {
 				err = c.do(ctx, stateRequest(xid), &found)
 			}
 		}
-		if e := (*Error)(nil); errors.As(err, &e) && e.Code == "transaction_not_found" {
+		if e, ok := errors.AsType[*Error](err); ok && e.Code == "transaction_not_found" {
 			return "" // a transaction without a record has no undo to come
 		} else if err != nil {
 			return fmt.Sprintf("is in an unknown state (%v)", err)
@@ -392,7 +389,7 @@ func (c *Client) Begin(ctx context.Context, name string, options TxOptions) (xid
 // Repeat it promptly after [ErrCommitUnknown], because the coordinator forgets outcomes.
 func (c *Client) Commit(ctx context.Context, xid string, wait time.Duration) error {
 	err := c.commit(ctx, xid, wait, nil)
-	if e := (*Error)(nil); errors.As(err, &e) && e.Kind == ErrUnavailable {
+	if e, ok := errors.AsType[*Error](err); ok && e.Kind == ErrUnavailable {
 		e.Kind = ErrUnknown // an earlier call may have committed it
 	}
 	return err
@@ -405,8 +402,8 @@ func (c *Client) commit(ctx context.Context, xid string, wait time.Duration, key
 		body["receipts"] = keys
 	}
 	err := c.do(ctx, request{op: "commit", path: "transactions/{xid}/commit", xid: xid, wait: wait, body: body}, nil)
-	var e *Error
-	if !errors.As(err, &e) {
+	e, ok := errors.AsType[*Error](err)
+	if !ok {
 		return err
 	}
 	switch {

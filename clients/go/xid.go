@@ -2,7 +2,6 @@ package treaty
 
 import (
 	"context"
-	"time"
 
 	"treaty.invalid/treaty/internal/scope"
 )
@@ -35,13 +34,6 @@ func WithXID(ctx context.Context, xid string) context.Context {
 // a job or a migration. The database hooks refuse writes with a context
 // that was never bound, unless the process has TREATY_OUTSIDE=yes.
 func Outside(ctx context.Context) context.Context { return scope.With(ctx, scope.Of(ctx).Outside()) }
-
-// uncancelled is context.WithoutCancel, which Go 1.19 lacks.
-type uncancelled struct{ context.Context }
-
-func (uncancelled) Deadline() (time.Time, bool) { return time.Time{}, false }
-func (uncancelled) Done() <-chan struct{}       { return nil }
-func (uncancelled) Err() error                  { return nil }
 
 // JoinStatement returns the statement that tells treaty-proxy which global
 // transaction a local transaction belongs to: xid, or none for "".

@@ -45,7 +45,7 @@ func (r *rows) describe() {
 	r.columns = make([]column, len(r.names))
 	for i := range r.columns {
 		c := &r.columns[i]
-		c.scanType = reflect.TypeOf(new(any)).Elem()
+		c.scanType = reflect.TypeFor[any]()
 		if inner, ok := r.inner.(driver.RowsColumnTypeScanType); ok {
 			c.scanType = inner.ColumnTypeScanType(i)
 		}

@@ -45,7 +45,7 @@ func TestOnlyACommitSendsAndAConflictIsNotRetried(t *testing.T) {
 		equal(t, client.Send(ctx, treaty.Delivery{Topic: "lost"}), nil)
 		return treaty.ErrConflict
 	}), treaty.ErrConflict)
-	for i := 0; i < 2; i++ {
+	for range 2 {
 		_, err := client.Publish(unbound, treaty.Message{Name: "news", IdempotencyKey: "k", Deliveries: []treaty.Delivery{{To: "msg:mail"}}})
 		equal(t, err, nil)
 	}

@@ -31,14 +31,12 @@ func main() {
 		var running sync.WaitGroup
 		started := time.Now()
 		for _, client := range clients {
-			running.Add(1)
-			go func(client *treaty.Client) {
-				defer running.Done()
+			running.Go(func() {
 				err := client.Transaction(context.Background(), "fleet", func(context.Context) error { return nil })
 				if err != nil && failures.Add(1) == 1 {
 					log.Print(err)
 				}
-			}(client)
+			})
 		}
 		running.Wait()
 		fmt.Println(time.Since(started).Seconds(), failures.Load())

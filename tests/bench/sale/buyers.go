@@ -37,10 +37,8 @@ func main() {
 	var attempts, failures atomic.Int64
 	var buyers sync.WaitGroup
 	started := time.Now()
-	for i := 0; i < number("BUYERS"); i++ {
-		buyers.Add(1)
-		go func(buyer int) {
-			defer buyers.Done()
+	for buyer := range number("BUYERS") {
+		buyers.Go(func() {
 			err := client.RetryWith(context.Background(), "buy", options, func(ctx context.Context) error {
 				attempts.Add(1)
 				if _, err := pool.Exec(ctx, "UPDATE items SET n = n - 1 WHERE id = $1", strconv.Itoa(buyer%number("PRODUCTS"))); err != nil {
@@ -54,7 +52,7 @@ func main() {
 				log.Print(err)
 				failures.Add(1)
 			}
-		}(i)
+		})
 	}
 	buyers.Wait()
 	fmt.Println(time.Since(started).Seconds(), attempts.Load(), failures.Load())

@@ -168,11 +168,7 @@ func (r *run) step(ctx context.Context, s step) error {
 	case "unbound":
 		return r.steps(context.Background(), s.Steps)
 	case "task":
-		r.tasks.Add(1)
-		go func() {
-			defer r.tasks.Done()
-			_ = r.steps(ctx, s.Steps)
-		}()
+		r.tasks.Go(func() { _ = r.steps(ctx, s.Steps) })
 		return nil
 	case "leave_open":
 		tx := must(openSQL("postgresql").BeginTx(context.WithoutCancel(ctx), nil))

@@ -16,8 +16,6 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-func ptr[T any](value T) *T { return &value }
-
 func authorize(_ context.Context, request *http.Request) error {
 	request.Header.Set("Authorization", "Bearer "+os.Getenv("TOKEN"))
 	return nil
@@ -29,14 +27,14 @@ func main() {
 
 	xid := must(api.BeginWithResponse(ctx, nil, Begin{Name: "order"})).JSON201.Xid
 	var branch Register
-	tcc := BranchTcc{Mode: "TCC", Confirm: ptr(shop + "/confirm"), Cancel: ptr(shop + "/cancel")}
+	tcc := BranchTcc{Mode: "TCC", Confirm: new(shop + "/confirm"), Cancel: new(shop + "/cancel")}
 	if err := branch.FromBranchTcc(tcc); err != nil {
 		log.Fatal(err)
 	}
 	if added := must(api.RegisterWithResponse(ctx, xid, nil, branch)); added.JSON201 == nil {
 		log.Fatalf("%s", added.Body)
 	}
-	done := must(api.CommitWithResponse(ctx, xid, nil, Decision{WaitMs: ptr(60000)}))
+	done := must(api.CommitWithResponse(ctx, xid, nil, Decision{WaitMs: new(60000)}))
 	fmt.Println("commit:", must(done.JSON200.AsWhere()).Status)
 
 	xid = must(api.BeginWithResponse(ctx, nil, Begin{Name: "order"})).JSON201.Xid
@@ -48,7 +46,7 @@ func main() {
 	saga := must(api.StartSagaWithResponse(ctx, nil, SagaStart{
 		Definition: &map[string]any{"name": "order", "strict": true, "steps": steps},
 		Input:      &map[string]any{"n": 7},
-		WaitMs:     ptr(60000),
+		WaitMs:     new(60000),
 	})).JSON201
 	fmt.Printf("saga: %s, n = %v\n", saga.Status, saga.Run.Data["n"])
 }

@@ -6,7 +6,7 @@ import (
 	"runtime/debug"
 )
 
-// Only a stack trace names a goroutine and, from Go 1.21, its parent.
+// Only a stack trace names a goroutine and its parent.
 var goroutineIDs = regexp.MustCompile(`(?m)^(?:created by .* in )?goroutine (\d+)`)
 
 // BeginBlock records that the calling goroutine runs a block that was begun from s.

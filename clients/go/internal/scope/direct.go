@@ -695,18 +695,14 @@ func (st *Statement) awaitRepeat(err error) bool {
 	if st.scope.Queues.Load() && rowOf(err) != "" {
 		return false // a repeat would keep the connection
 	}
-	if st.backoff *= 2; st.backoff == 0 {
+	if st.backoff = min(2*st.backoff, repeatBackoffMax); st.backoff == 0 {
 		st.backoff, st.deadline = repeatBackoffFirst, time.Now().Add(repeatTime)
-	} else if st.backoff > repeatBackoffMax {
-		st.backoff = repeatBackoffMax
 	}
 	if time.Until(st.deadline) < st.backoff {
 		return false
 	}
-	timer := time.NewTimer(st.backoff)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(st.backoff):
 		return true
 	case <-st.ctx.Done():
 		return false
@@ -786,9 +782,7 @@ func (l *local) announce(ctx context.Context) error {
 		return err
 	}
 	var key [16]byte
-	if _, err := rand.Read(key[:]); err != nil {
-		return err
-	}
+	rand.Read(key[:]) // it never fails
 	// Even a request that fails may have opened the work, which then needs an end.
 	l.coordinator, l.key = client, hex.EncodeToString(key[:])
 	return client.OpenWork(ctx, l.scope.XID, l.key)

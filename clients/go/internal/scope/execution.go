@@ -21,9 +21,7 @@ var (
 
 func randomID(prefix string) string {
 	var id [8]byte
-	if _, err := rand.Read(id[:]); err != nil {
-		panic(err)
-	}
+	rand.Read(id[:]) // it never fails
 	return prefix + hex.EncodeToString(id[:])
 }
 

@@ -12,7 +12,7 @@ func TestSavepointsAgreeWithTheSharedCases(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, line := range strings.Split(string(cases), "\n") {
+	for line := range strings.SplitSeq(string(cases), "\n") {
 		if line == "" || line[0] == '#' {
 			continue
 		}

@@ -11,7 +11,7 @@ func TestTextsThatNeverRepeatDoNotDisplaceAProbe(t *testing.T) {
 	hot, probe, now := probeKey{text: "hot"}, &compiledProbe{}, time.Now()
 	cache.count(hot)
 	cache.store(hot, probe, now)
-	for n := 0; n < 5000; n++ {
+	for n := range 5000 {
 		if cache.count(probeKey{text: fmt.Sprint(n)}); n%900 == 0 {
 			if found, _ := cache.lookUp(hot, now); found != probe {
 				t.Fatalf("the probe is gone after %d texts", n)

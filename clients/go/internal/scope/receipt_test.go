@@ -42,7 +42,7 @@ func readReceiptCases(t *testing.T) (cases []receiptCase) {
 	}
 	var defaults string
 	start := regexp.MustCompile(`^(|#|defaults|block|binding|joined|public|target|((python|go|typescript|java|c)[,:])+)$`)
-	for _, line := range strings.Split(string(file), "\n") {
+	for line := range strings.SplitSeq(string(file), "\n") {
 		switch first, rest, _ := strings.Cut(line, " "); {
 		case !start.MatchString(first):
 			t.Fatal("unknown kind or language: ", line)

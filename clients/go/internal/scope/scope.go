@@ -342,13 +342,12 @@ func (s *Scope) settle(limit time.Duration, counted workFilter) error {
 func (s *Scope) await(limit time.Duration, counted workFilter) {
 	s.closed = true
 	for deadline := time.Now().Add(limit); s.unfinished(counted|withOptional) != nil && s.lost == nil && time.Now().Before(deadline); {
-		progress, timer := s.progress, time.NewTimer(time.Until(deadline))
+		progress := s.progress
 		s.mutex.Unlock()
 		select {
 		case <-progress:
-		case <-timer.C:
+		case <-time.After(time.Until(deadline)):
 		}
-		timer.Stop()
 		s.mutex.Lock()
 	}
 }

@@ -38,7 +38,7 @@ func TestDescribeAgreesWithTheSharedCases(t *testing.T) {
 		t.Fatal(err)
 	}
 	var cases []string
-	for _, line := range strings.Split(string(file), "\n") {
+	for line := range strings.SplitSeq(string(file), "\n") {
 		if line != "" && !strings.HasPrefix(line, "#") {
 			cases = append(cases, line)
 		}

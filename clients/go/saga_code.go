@@ -625,7 +625,9 @@ func marshalsItself(v reflect.Value) bool {
 	if v.CanAddr() && t.Kind() != reflect.Pointer {
 		t = reflect.PointerTo(t)
 	}
-	return t.Implements(reflect.TypeFor[json.Marshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
+	_, streams := t.MethodByName("MarshalJSONTo") // an import of encoding/json/v2 would fail with GOEXPERIMENT=nojsonv2
+	return streams || t.Implements(reflect.TypeFor[json.Marshaler]()) ||
+		t.Implements(reflect.TypeFor[encoding.TextMarshaler]()) || t.Implements(reflect.TypeFor[encoding.TextAppender]())
 }
 
 // outcomeCall is the key of the step's stored outcome. Each round of attempts has

@@ -2,6 +2,8 @@ package treaty
 
 import (
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"math"
@@ -10,6 +12,7 @@ import (
 	"reflect"
 	"testing"
 	"time"
+	"uuid"
 )
 
 // containers returns v in each kind of container that keeps its type.
@@ -28,6 +31,19 @@ func containers(v reflect.Value) []reflect.Value {
 type writeOnly int
 
 func (writeOnly) MarshalText() ([]byte, error) { return []byte("paid"), nil }
+
+// appended and streamed have only the methods that encoding/json calls from Go 1.27 on.
+type (
+	appended struct{ text string }
+	streamed struct{ n int }
+)
+
+func (a appended) AppendText(b []byte) ([]byte, error)     { return append(b, a.text...), nil }
+func (a *appended) UnmarshalText(b []byte) error           { a.text = string(b); return nil }
+func (s streamed) MarshalJSONTo(e *jsontext.Encoder) error { return jsonv2.MarshalEncode(e, s.n) }
+func (s *streamed) UnmarshalJSONFrom(d *jsontext.Decoder) error {
+	return jsonv2.UnmarshalDecode(d, &s.n)
+}
 
 type (
 	Order   struct{ ID, Items int }
@@ -51,6 +67,18 @@ type (
 	namedIDs struct {
 		Order `json:"order"`
 		Payment
+	}
+	embeddedByTag struct {
+		A Order    `json:",embed"`
+		B *Payment `json:",embed"`
+	}
+	withRest[T any] struct {
+		ID   int
+		Rest T `json:",embed"`
+	}
+	twoRests struct {
+		A map[string]int `json:",embed"`
+		B map[string]int `json:",embed"`
 	}
 )
 
@@ -93,12 +121,15 @@ func TestAnyResultIsReplayedEqualOrRejected(t *testing.T) {
 			[]byte{0xff}, json.RawMessage("{}"), json.Number("9007199254740993"), big.NewInt(7), time.Unix(1, 1).UTC(),
 			netip.IPv6Unspecified(), struct{}{}, hidden{}, embedsVisible{visible{7}}, []any{nil, "a", float64(1 << 60)},
 			model{Order{1, 2}}, twoIDs{Order{0, 2}, &Payment{0, 4}}, unevenIDs{model{}, Payment{3, 4}}, taggedID{Order{}, Receipt{3}},
-			namedIDs{Order{1, 2}, Payment{3, 4}}},
+			namedIDs{Order{1, 2}, Payment{3, 4}}, uuid.Max(), appended{"a"}, streamed{7}, embeddedByTag{Order{0, 2}, &Payment{0, 4}},
+			withRest[map[string]int]{1, map[string]int{"a": 2}}, withRest[jsontext.Value]{1, jsontext.Value(`{"a":2}`)}},
 		false: {math.NaN(), math.Inf(-1), 1i, "\xff", map[string]int{"\xff": 1}, hidden{7}, embedsHidden{hidden{7}}, *big.NewInt(7),
 			[]error{errors.New("a")}, []any{hidden{7}}, []any{int64(1<<53 + 1)}, []any{uint64(math.MaxUint64)},
 			[]any{int64(-1<<53 - 1), "9007199254740993"}, writeOnly(1), []fmt.Stringer{time.Second},
 			twoIDs{Order{1, 2}, nil}, twoIDs{Order{}, &Payment{3, 4}}, struct{ twoIDs }{twoIDs{Order{1, 2}, nil}},
-			unevenIDs{model{Order{1, 2}}, Payment{3, 4}}, taggedID{Order{1, 2}, Receipt{3}}},
+			unevenIDs{model{Order{1, 2}}, Payment{3, 4}}, taggedID{Order{1, 2}, Receipt{3}}, embeddedByTag{Order{1, 2}, &Payment{3, 4}},
+			withRest[map[string]int]{1, map[string]int{"id": 2}}, withRest[jsontext.Value]{1, jsontext.Value(`{"ID":2}`)},
+			twoRests{A: map[string]int{"a": 1}}},
 	} {
 		for _, leaf := range leaves {
 			check(reflect.ValueOf(leaf), 3, mustPass)

@@ -9,6 +9,8 @@ import (
 	"treaty.invalid/treaty/internal/scope"
 )
 
+const pgxPath = "github.com/jackc/pgx/v5/stdlib"
+
 // bindingOf tells how a connection sends its values. Any other driver, such as a wrapper that
 // may change them, gets no Encoder. This module imports no driver.
 func bindingOf(inner driver.Conn) scope.Binding {
@@ -16,9 +18,9 @@ func bindingOf(inner driver.Conn) scope.Binding {
 	switch reflect.Indirect(reflect.ValueOf(inner)).Type().PkgPath() {
 	case "github.com/lib/pq":
 		binding.Encoder = scope.EncodePQ
-	case "github.com/jackc/pgx/v5/stdlib":
-		pgx := reflect.ValueOf(inner).MethodByName("Conn").Call(nil)[0]
-		if types, ok := pgx.MethodByName("TypeMap").Call(nil)[0].Interface().(scope.TypeMap); ok {
+	case pgxPath:
+		if types := typeMapOf(inner); types != nil {
+			pgx := reflect.ValueOf(inner).MethodByName("Conn").Call(nil)[0]
 			mode := pgx.MethodByName("Config").Call(nil)[0].Elem().FieldByName("DefaultQueryExecMode")
 			binding.Encoder, binding.Inlines = scope.PgxEncoder(types), fmt.Sprint(mode) == "simple protocol"
 		}

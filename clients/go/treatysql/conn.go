@@ -21,6 +21,7 @@ type conn struct {
 	test    scope.TestSession
 	direct  *scope.Direct
 	binding *scope.Binding // without a query; nil until it is needed
+	types   typeMap        // nil unless the driver is pgx
 	proxied bool           // a proxy has answered on this connection
 	broken  bool           // a ROLLBACK of the hook has failed
 	tx      *tx            // the open sql.Tx
@@ -36,7 +37,7 @@ type validatingConn struct {
 }
 
 func wrapConn(inner driver.Conn, target *scope.Target) driver.Conn {
-	c := &conn{inner: inner, direct: scope.NewDirect(target)}
+	c := &conn{inner: inner, direct: scope.NewDirect(target), types: typeMapOf(inner)}
 	validator, validates := inner.(driver.Validator)
 	if _, resets := inner.(driver.SessionResetter); resets && validates {
 		return validatingConn{c, validator}
@@ -78,22 +79,22 @@ func joined[R any](ctx context.Context, c *conn, query string, args []driver.Nam
 		rows, unknown := counted.RowsAffected()
 		changed = rows != 0 || unknown != nil
 	} else if returned, ok := any(&result).(*driver.Rows); ok && err == nil && c.session.CountsRows() {
-		ahead := &rows{inner: *returned}
+		ahead := &rows{inner: *returned, conn: ownConn{conn: c}}
 		*returned, err = ahead, ahead.readAhead()
 		changed = len(ahead.ahead) > 0 || len(ahead.names) == 0 || ahead.inner != nil
 	}
 	c.begun = verb == scope.Begin && err == nil || c.begun && verb != scope.Commit && verb != scope.Rollback
 	c.session.After(changed, c.begun, err)
-	noteResult(c.session.Scope(), issued, &result, err)
+	c.noteResult(c.session.Scope(), issued, &result, err)
 	return result, err
 }
 
 // noteResult shows a statement's result to its scope. Open rows do so at their end, because a conflict can follow a row.
-func noteResult(s *scope.Scope, issued scope.Issued, result any, err error) {
+func (c *conn) noteResult(s *scope.Scope, issued scope.Issued, result any, err error) {
 	if returned, ok := result.(*driver.Rows); ok && err == nil && s.NotesConflicts() {
 		watched, ok := (*returned).(*rows)
 		if !ok {
-			watched = &rows{inner: *returned}
+			watched = &rows{inner: *returned, conn: ownConn{conn: c}}
 			watched.describe()
 			*returned = watched
 		}

@@ -52,7 +52,7 @@ func runDirect[R any](ctx context.Context, c *conn, query string, args []driver.
 					ahead := &rows{inner: *r, conn: own, statement: st}
 					*r = ahead
 					if err = ahead.readAhead(); ahead.inner != nil {
-						noteResult(st.Scope(), issued, &result, nil)
+						c.noteResult(st.Scope(), issued, &result, nil)
 						return result, nil // the rows finish the statement
 					}
 				}
@@ -60,7 +60,7 @@ func runDirect[R any](ctx context.Context, c *conn, query string, args []driver.
 		}
 		again, err = st.Finish(own, changed, true, err)
 	}
-	noteResult(st.Scope(), issued, &result, err)
+	c.noteResult(st.Scope(), issued, &result, err)
 	return result, err
 }
 

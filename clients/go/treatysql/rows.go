@@ -20,9 +20,10 @@ type rows struct {
 	issued    scope.Issued
 
 	resultSet
-	later []resultSet // that were read ahead
-	atEnd bool        // inner is at the end of a result set that is not its last
-	err   error       // the result of the statement
+	later   []resultSet    // that were read ahead
+	atEnd   bool           // inner is at the end of a result set that is not its last
+	current []driver.Value // the row for ScanColumn
+	err     error          // the result of the statement
 }
 
 type resultSet struct {

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"uuid"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
@@ -175,6 +176,7 @@ func TestCompiledProbesMeanWhatTheDriverSends(t *testing.T) {
 		{"name = $1", "", []any{awkward, sql.NullString{String: awkward, Valid: true}, []byte(awkward), "\xff"}},
 		{"name = ANY ($1)", []string{"NULL"}, []any{[]string{"", awkward}}},
 		{"code = $1", pgtype.UUID{Valid: true}, []any{code, pgtype.UUID{Bytes: [16]byte{1}, Valid: true}}},
+		{"$1 = code", uuid.Nil(), []any{uuid.MustParse(code), new(uuid.MustParse(code))}},
 		{"ok = $1", false, []any{true}},
 		{"price = $1", pgtype.Numeric{Int: big.NewInt(2), Valid: true}, []any{1.5, pgtype.Numeric{Int: big.NewInt(150), Exp: -2, Valid: true}}},
 		{"ratio = $1", "2", []any{0.1, float32(0.1)}},

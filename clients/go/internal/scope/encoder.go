@@ -52,6 +52,7 @@ var (
 // pureTypes lists, by package, the types whose methods are known to have no effect.
 var pureTypes = map[string]map[string]bool{
 	"time":                          setOf("Time"),
+	"uuid":                          setOf("UUID"),
 	"database/sql":                  setOf("NullBool", "NullFloat64", "NullInt16", "NullInt32", "NullInt64", "NullString", "NullTime"),
 	pgtypePath:                      setOf("Bool", "Date", "Float8", "Int2", "Int4", "Int8", "Numeric", "Text", "Timestamp", "Timestamptz", "UUID"),
 	"github.com/google/uuid":        setOf("UUID", "NullUUID"),

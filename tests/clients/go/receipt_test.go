@@ -18,7 +18,8 @@ import (
 
 	"github.com/gin-gonic/gin"
 	"github.com/go-chi/chi/v5"
-	"github.com/labstack/echo/v4"
+	echo4 "github.com/labstack/echo/v4"
+	"github.com/labstack/echo/v5"
 
 	"treaty.invalid/treaty"
 	"treaty.invalid/treaty/treatysql"
@@ -106,7 +107,7 @@ func TestAFailureThatARouterAnswersWith200RollsBack(t *testing.T) {
 	}
 	onEcho := func(wrapped ...func(http.Handler) http.Handler) http.Handler {
 		router := echo.New()
-		router.HTTPErrorHandler = func(_ error, c echo.Context) {
+		router.HTTPErrorHandler = func(c *echo.Context, _ error) {
 			if len(wrapped) == 0 {
 				treaty.WithholdReceipt(c.Request().Context())
 			}
@@ -115,7 +116,21 @@ func TestAFailureThatARouterAnswersWith200RollsBack(t *testing.T) {
 		for _, middleware := range wrapped {
 			router.Use(echo.WrapMiddleware(middleware))
 		}
-		router.POST("/pay", func(c echo.Context) error { return work(c.Response(), c.Request()) })
+		router.POST("/pay", func(c *echo.Context) error { return work(c.Response(), c.Request()) })
+		return recoverWith200(router)
+	}
+	onEcho4 := func(wrapped ...func(http.Handler) http.Handler) http.Handler {
+		router := echo4.New()
+		router.HTTPErrorHandler = func(_ error, c echo4.Context) {
+			if len(wrapped) == 0 {
+				treaty.WithholdReceipt(c.Request().Context())
+			}
+			_ = c.JSON(http.StatusOK, "sorry")
+		}
+		for _, middleware := range wrapped {
+			router.Use(echo4.WrapMiddleware(middleware))
+		}
+		router.POST("/pay", func(c echo4.Context) error { return work(c.Response(), c.Request()) })
 		return recoverWith200(router)
 	}
 	for name, handler := range map[string]http.Handler{
@@ -127,6 +142,9 @@ func TestAFailureThatARouterAnswersWith200RollsBack(t *testing.T) {
 		"around echo":     treaty.RequireXID(onEcho()),
 		"in echo":         onEcho(treaty.Public, treaty.RequireXID),
 		"once in echo":    onEcho(treaty.RequireXID, once),
+		"around echo 4":   treaty.RequireXID(onEcho4()),
+		"in echo 4":       onEcho4(treaty.Public, treaty.RequireXID),
+		"once in echo 4":  onEcho4(treaty.RequireXID, once),
 	} {
 		t.Run(name, func(t *testing.T) {
 			call, prefix := receiptCallee(t, handler), rand.Text()
@@ -135,7 +153,7 @@ func TestAFailureThatARouterAnswersWith200RollsBack(t *testing.T) {
 					for range 1 + strings.Count(name, "once") {
 						err := call(ctx, "POST", "/pay?id="+prefix+end+"&end="+end)
 						// Around Echo, the middleware cannot tell the error handler from a login check.
-						if isDecline := end == "panic" || end == "error" && name != "around echo"; isDecline && err != nil {
+						if isDecline := end == "panic" || end == "error" && !strings.HasPrefix(name, "around echo"); isDecline && err != nil {
 							t.Errorf("the response after the handler's %s was not handed over: %v", end, err)
 						}
 					}

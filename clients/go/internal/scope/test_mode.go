@@ -3,7 +3,18 @@ package scope
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 )
+
+// Answerer answers a request in the coordinator's place, with an HTTP status and JSON.
+// The path is below /api/v1, and "{xid}" in it stands for xid.
+type Answerer func(path, xid, idempotencyKey string, body []byte) (status int, answer []byte)
+
+// StandIn is nil except in the test mode. Only treatytest sets it.
+var StandIn atomic.Pointer[Answerer]
+
+// InTestMode reports whether a test has replaced the coordinator.
+func InTestMode() bool { return StandIn.Load() != nil }
 
 // TestSession stands in for a connection's Session in the test mode. It sends nothing, and only makes a block wait
 // for its own local transaction once that has written. A fixture's transaction has begun before the block.

@@ -63,8 +63,8 @@ class Server:
     def tables(self):
         return self.sql(schema.dump(self.kind)).splitlines()
 
-    def run(self, client, url, xid=""):
-        """Runs the client's program on fresh rows, and returns the lines that it prints."""
+    def run(self, client, url, xid=None):
+        """Runs the client's program, and returns the lines that it prints. The xid "" tells the proxy "none"."""
         done = subprocess.run(
             [OUT / client.language / "program", client.name, url],
             capture_output=True,
@@ -76,7 +76,7 @@ class Server:
                 "TZ": "UTC",
                 "LC_ALL": "C.UTF-8",
                 "DIRECT_URL": self.direct,
-                "INIT_SQL": xid and f"SET treaty_xid = '{xid}'",
+                "INIT_SQL": "" if xid is None else f"SET treaty_xid = '{xid}'",
             },
         )
         if done.returncode:
@@ -130,7 +130,7 @@ class Server:
         if errors or not output or after == before:
             raise Fault("\n".join(["the direct run fails or changes nothing:", *errors]))
         self.reset()
-        faults = differences("output, passing", output, self.run(client, self.proxy.dsn[self.kind]))
+        faults = differences("output, passing", output, self.run(client, self.proxy.dsn[self.kind], ""))
         faults += differences("tables, passing", after, self.tables())
         for decision, tables in (("commit", after), ("rollback", before)):
             branches, more = self.check_global(client, decision, output, tables)

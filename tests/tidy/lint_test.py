@@ -138,7 +138,7 @@ class Notices(unittest.TestCase):
             mock.patch.dict(os.environ, {"TREATY_CACHE": self.root + "/.git/cache"} if LANGUAGE == "c" else {})
         )
         if LANGUAGE == "go":
-            write(self.root, "clients/go/go.mod", "module a\n\ngo 1.19\n")
+            write(self.root, "clients/go/go.mod", "module a\n\ngo 1.27\n")
         if LANGUAGE == "typescript":
             for path in (
                 ESLINT_CONFIG,

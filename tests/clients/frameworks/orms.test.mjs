@@ -9,7 +9,7 @@ import { json } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { ApolloClient, ApolloLink, gql, HttpLink, InMemoryCache } from '@apollo/client';
 import { BatchHttpLink } from '@apollo/client/link/batch-http';
-import { EntitySchema as MikroSchema, LockMode, MikroORM, raw, RequestContext } from '@mikro-orm/postgresql';
+import * as mikro7 from '@mikro-orm/postgresql';
 import { eq, sql } from 'drizzle-orm';
 import { int, mysqlTable, text as mysqlText } from 'drizzle-orm/mysql-core';
 import { drizzle as onMysql } from 'drizzle-orm/mysql2';
@@ -17,6 +17,7 @@ import { drizzle as onPg } from 'drizzle-orm/node-postgres';
 import { integer, pgTable, text } from 'drizzle-orm/pg-core';
 import { drizzle as onPostgres } from 'drizzle-orm/postgres-js';
 import { Kysely, PostgresDialect } from 'kysely';
+import * as mikro6 from 'mikro6';
 import mysql from 'mysql2/promise';
 import pg from 'pg';
 import postgres from 'postgres';
@@ -25,12 +26,13 @@ import { Barrier, ConflictError, participant, RefusedError, RolledBackError } fr
 import { DataSource, EntitySchema } from 'typeorm';
 import { newItem, stored, treaty } from './support.mjs';
 
-const examples = [...readFileSync(process.env.GUIDE, 'utf8').matchAll(/^```js\n(.*?)^```/gms)].map(([, code]) => code);
+const guide = readFileSync(process.env.GUIDE, 'utf8');
+const examples = [...guide.matchAll(/^```js\n(.*?)^```/gms)].map(([, code]) => code);
 
 /** Runs the example that contains the word, and returns its last constant. */
-function fromGuide(word, more) {
+function fromGuide(word, more, edit = (code) => code) {
 	const scope = { pg, postgres, hookPg, hookPostgres, connectionString: process.env.POSTGRESQL_PROXY_URL, ...more };
-	return new Function(...Object.keys(scope), examples.find((code) => code.includes(word)).replace(/^const \w+ =(?: await)?(?!.*^const )/ms, 'return'))(...Object.values(scope));
+	return new Function(...Object.keys(scope), edit(examples.find((code) => code.includes(word))).replace(/^const \w+ =(?: await)?(?!.*^const )/ms, 'return'))(...Object.values(scope));
 }
 
 function drizzleCalls(db) {
@@ -45,9 +47,34 @@ function drizzleCalls(db) {
 }
 
 const Item = new EntitySchema({ name: 'items', columns: { id: { type: 'varchar', primary: true }, n: { type: 'int' } } });
-const MikroItem = new MikroSchema({ name: 'Items', properties: { id: { type: 'string', primary: true }, n: { type: 'number' } } });
-const MikroOrder = new MikroSchema({ name: 'Orders', properties: { id: { type: 'string', primary: true }, buyer: { kind: 'm:1', entity: 'Items' } } });
-const openMikro = () => fromGuide('MikroORM.init', { MikroORM, RequestContext, currentXid, outside, entities: [MikroItem, MikroOrder] });
+
+/** `hook` is the option that the guide gives this version in place of its example's. */
+function mikroVersion({ EntitySchema, LockMode, MikroORM, raw, RequestContext }, hook) {
+	const MikroItem = new EntitySchema({ name: 'Items', properties: { id: { type: 'string', primary: true }, n: { type: 'number' } } });
+	const MikroOrder = new EntitySchema({ name: 'Orders', properties: { id: { type: 'string', primary: true }, buyer: { kind: 'm:1', entity: () => MikroItem } } });
+	const scope = { MikroORM, RequestContext, currentXid, outside, entities: [MikroItem, MikroOrder] };
+	const open = (edit) => fromGuide('MikroORM.init', scope, (code) => edit(hook ? code.replace(/driverOptions: .*/, `${hook},`) : code));
+	const openMikro = () => open((code) => code);
+	const openWithHookAlone = () => open((code) => code.replace(/^ {2}context\(.*/ms, '});'));
+	return { LockMode, MikroItem, MikroOrder, openMikro, openWithHookAlone, raw, RequestContext };
+}
+const MIKRO = {
+	'MikroORM 6': mikroVersion(mikro6, /On version 6, replace `driverOptions` with `(.*?)`/.exec(guide)[1]),
+	'MikroORM 7': mikroVersion(mikro7),
+};
+
+async function mikroCalls({ MikroItem, openMikro, raw, RequestContext }) {
+	const orm = await openMikro();
+	return {
+		db: orm.em,
+		transaction: (on, work) => RequestContext.create(orm.em, () => on.transactional(work)),
+		insert: (on, id) => on.insert(MikroItem, { id, n: 1 }),
+		take: (on, id) => on.nativeUpdate(MikroItem, { id }, { n: raw('n - 1') }),
+		remove: (on, id) => on.nativeDelete(MikroItem, { id }),
+		end: () => orm.close(),
+	};
+}
+
 const ORMS = {
 	Kysely() {
 		const db = fromGuide('new Kysely', { Kysely, PostgresDialect });
@@ -67,17 +94,8 @@ const ORMS = {
 			end: () => db.destroy(),
 		};
 	},
-	async MikroORM() {
-		const orm = await openMikro();
-		return {
-			db: orm.em,
-			transaction: (on, work) => RequestContext.create(orm.em, () => on.transactional(work)),
-			insert: (on, id) => on.insert(MikroItem, { id, n: 1 }),
-			take: (on, id) => on.nativeUpdate(MikroItem, { id }, { n: raw('n - 1') }),
-			remove: (on, id) => on.nativeDelete(MikroItem, { id }),
-			end: () => orm.close(),
-		};
-	},
+	'MikroORM 6': () => mikroCalls(MIKRO['MikroORM 6']),
+	'MikroORM 7': () => mikroCalls(MIKRO['MikroORM 7']),
 	'Drizzle on postgres.js': () => drizzleCalls(fromGuide('drizzle-orm/postgres-js', { drizzle: onPostgres })),
 	'Drizzle on node-pg': () => drizzleCalls(fromGuide('drizzle-orm/node-postgres', { drizzle: onPg })),
 	async TypeORM() {
@@ -142,76 +160,77 @@ for (const [name, open] of Object.entries(ORMS)) {
 	await end();
 }
 
-const orm = await openMikro();
-const flushes = { flush: (work) => work().then(() => orm.em.flush()), transactional: (work) => orm.em.transactional(work) };
-for (const [form, flushed] of Object.entries(flushes)) {
-	await test(`MikroORM, ${form}: retry forgets the failed attempt`, async () => {
+for (const [name, { LockMode, MikroItem, MikroOrder, openMikro, openWithHookAlone, RequestContext }] of Object.entries(MIKRO)) {
+	const orm = await openMikro();
+	const flushes = { flush: (work) => work().then(() => orm.em.flush()), transactional: (work) => orm.em.transactional(work) };
+	for (const [form, flushed] of Object.entries(flushes)) {
+		await test(`${name}, ${form}: retry forgets the failed attempt`, async () => {
+			const id = await newItem();
+			let attempts = 0;
+			const sell = async () => {
+				const item = await orm.em.findOneOrFail(MikroItem, id);
+				if (++attempts === 1) {
+					const holder = await outside(() => treaty.begin('holder'));
+					await withXid(holder, () => orm.em.nativeUpdate(MikroItem, id, { n: 5 }));
+					afterRollback(() => treaty.commit(holder, { waitMs: 60_000 }));
+				}
+				await flushed(async () => {
+					item.n--;
+					orm.em.create(MikroItem, { id: `${id}-${attempts}`, n: 1 });
+				});
+			};
+			await RequestContext.create(orm.em, () => treaty.retry('sell', sell).then(() => orm.em.flush()));
+			assert.deepEqual(await stored(id), { '': 4, '-2': 1 });
+		});
+
+		await test(`${name}, ${form}: an entity from before the block may be read, but not changed`, () =>
+			RequestContext.create(orm.em, async () => {
+				const id = await newItem();
+				const item = await orm.em.findOneOrFail(MikroItem, id);
+				await treaty.retry('copy', () => flushed(async () => orm.em.create(MikroItem, { id: `${id}-new`, n: item.n })));
+				await assert.rejects(treaty.retry('sell', () => flushed(async () => item.n--)), /load it inside the block/);
+				assert.deepEqual(await stored(id), { '': 10, '-new': 10 });
+			}));
+	}
+	for (const [form, use] of Object.entries({
+		'reads it again': () => {},
+		'refers to it first': (buyer) => orm.em.create(MikroOrder, { id: randomUUID(), buyer }, { persist: false }),
+		'persists a reference first': (buyer) => orm.em.create(MikroOrder, { id: randomUUID(), buyer }),
+	}))
+		await test(`${name}: a block that ${form} gets no value of the login's that was rolled back`, () =>
+			RequestContext.create(orm.em, async () => {
+				const [id, holder] = [await newItem(), await treaty.begin('promotion')];
+				await withXid(holder, () => orm.em.nativeUpdate(MikroItem, id, { n: 50 }));
+				const buyer = await orm.em.findOneOrFail(MikroItem, id);
+				await treaty.rollback(holder, { waitMs: 60_000 });
+				const seen = await treaty.retry('buy', async () => (use(buyer), (await orm.em.findOneOrFail(MikroItem, id)).n));
+				assert.equal(seen, 10);
+			}));
+
+	await test(`${name}: the hook alone is refused in a request`, async (t) => {
+		const bare = await openWithHookAlone();
+		t.after(() => bare.close());
 		const id = await newItem();
-		let attempts = 0;
-		const sell = async () => {
-			const item = await orm.em.findOneOrFail(MikroItem, id);
-			if (++attempts === 1) {
-				const holder = await outside(() => treaty.begin('holder'));
-				await withXid(holder, () => orm.em.nativeUpdate(MikroItem, id, { n: 5 }));
-				afterRollback(() => treaty.commit(holder, { waitMs: 60_000 }));
-			}
-			await flushed(async () => {
-				item.n--;
-				orm.em.create(MikroItem, { id: `${id}-${attempts}`, n: 1 });
-			});
-		};
-		await RequestContext.create(orm.em, () => treaty.retry('sell', sell).then(() => orm.em.flush()));
-		assert.deepEqual(await stored(id), { '': 4, '-2': 1 });
+		const read = (em) => treaty.retry('read', async () => (await em.findOneOrFail(MikroItem, id)).n);
+		await assert.rejects(RequestContext.create(bare.em, () => read(bare.em)), /options context and subscribers/);
+		assert.equal(await read(bare.em.fork()), 10);
 	});
 
-	await test(`MikroORM, ${form}: an entity from before the block may be read, but not changed`, () =>
-		RequestContext.create(orm.em, async () => {
-			const id = await newItem();
-			const item = await orm.em.findOneOrFail(MikroItem, id);
-			await treaty.retry('copy', () => flushed(async () => orm.em.create(MikroItem, { id: `${id}-new`, n: item.n })));
-			await assert.rejects(treaty.retry('sell', () => flushed(async () => item.n--)), /load it inside the block/);
-			assert.deepEqual(await stored(id), { '': 10, '-new': 10 });
-		}));
-}
-for (const [form, use] of Object.entries({
-	'reads it again': () => {},
-	'refers to it first': (buyer) => orm.em.create(MikroOrder, { id: randomUUID(), buyer }, { persist: false }),
-	'persists a reference first': (buyer) => orm.em.create(MikroOrder, { id: randomUUID(), buyer }),
-}))
-	await test(`MikroORM: a block that ${form} gets no value of the login's that was rolled back`, () =>
-		RequestContext.create(orm.em, async () => {
-			const [id, holder] = [await newItem(), await treaty.begin('promotion')];
-			await withXid(holder, () => orm.em.nativeUpdate(MikroItem, id, { n: 50 }));
-			const buyer = await orm.em.findOneOrFail(MikroItem, id);
-			await treaty.rollback(holder, { waitMs: 60_000 });
-			const seen = await treaty.retry('buy', async () => (use(buyer), (await orm.em.findOneOrFail(MikroItem, id)).n));
-			assert.equal(seen, 10);
-		}));
-
-await test('MikroORM: the hook alone is refused in a request', async (t) => {
-	const pool = { afterCreate: (c, done) => done(null, hookPg(c)) };
-	const bare = await MikroORM.init({ clientUrl: process.env.POSTGRESQL_PROXY_URL, entities: [MikroItem, MikroOrder], pool });
-	t.after(() => bare.close());
-	const id = await newItem();
-	const read = (em) => treaty.retry('read', async () => (await em.findOneOrFail(MikroItem, id)).n);
-	await assert.rejects(RequestContext.create(bare.em, () => read(bare.em)), /options context and subscribers/);
-	assert.equal(await read(bare.em.fork()), 10);
-});
-
-await test('MikroORM: 40 checkouts of one item behind a login, more than the pool has connections', async () => {
-	const id = await newItem();
-	const checkout = async () => {
-		const buyer = await orm.em.findOneOrFail(MikroItem, await newItem());
-		const buy = async (em) => {
-			for (const each of [id, buyer.id]) (await em.findOneOrFail(MikroItem, each, { lockMode: LockMode.PESSIMISTIC_WRITE })).n--;
+	await test(`${name}: 40 checkouts of one item behind a login, more than the pool has connections`, async () => {
+		const id = await newItem();
+		const checkout = async () => {
+			const buyer = await orm.em.findOneOrFail(MikroItem, await newItem());
+			const buy = async (em) => {
+				for (const each of [id, buyer.id]) (await em.findOneOrFail(MikroItem, each, { lockMode: LockMode.PESSIMISTIC_WRITE })).n--;
+			};
+			await treaty.retry('checkout', () => orm.em.transactional(buy));
+			return stored(buyer.id);
 		};
-		await treaty.retry('checkout', () => orm.em.transactional(buy));
-		return stored(buyer.id);
-	};
-	const buyers = await Promise.all(Array.from({ length: 40 }, () => RequestContext.create(orm.em, checkout)));
-	assert.deepEqual([buyers, await stored(id)], [Array(40).fill({ '': 9 }), { '': -30 }]);
-});
-await orm.close();
+		const buyers = await Promise.all(Array.from({ length: 40 }, () => RequestContext.create(orm.em, checkout)));
+		assert.deepEqual([buyers, await stored(id)], [Array(40).fill({ '': 9 }), { '': -30 }]);
+	});
+	await orm.close();
+}
 
 for (const [dialect, drizzle, pool, items] of [
 	['postgresql', onPg, new pg.Pool({ connectionString: process.env.POSTGRESQL_ADMIN_URL }), pgTable('items', { id: text(), n: integer() })],

@@ -1,29 +1,25 @@
 // JSON that keeps large integers exact: beyond 2^53 they are read as bigints, and bigints are written as numbers.
-import { randomUUID } from 'node:crypto';
 
-// Node 18 can neither read nor write a number's source text, so the digits travel in a marked string.
-const MARK = randomUUID();
-const MARKED = new RegExp(`"${MARK}(-?\\d+)"`, 'g');
+// TypeScript 6 declares neither rawJSON() nor the reviver's third argument.
+const json = JSON as unknown as {
+	rawJSON(text: string): unknown;
+	parse(text: string, reviver: (key: string, item: unknown, context: { source: string }) => unknown): unknown;
+};
 
 export function stringifyJson(value: unknown, check?: (item: unknown) => void): string {
-	const text = JSON.stringify(value, (_key, item: unknown) => {
+	const text: string | undefined = JSON.stringify(value, (_key, item: unknown) => {
 		check?.(item);
-		return typeof item === 'bigint' ? `${MARK}${item}` : item;
+		return typeof item === 'bigint' ? json.rawJSON(String(item)) : item;
 	});
-	return text.replace(MARKED, '$1');
+	// Callers store the text, or put it into other JSON.
+	if (text === undefined) throw new TypeError(`JSON cannot hold this value of type ${typeof value}`);
+	return text;
 }
 
 export function parseJson(text: string): unknown {
-	const plain: unknown = JSON.parse(text);
-	if (!/\d{16}/.test(text)) return plain;
-	let inString = false;
-	const marked = text.replace(/\\.|"|-?\d[\d.eE+-]*/g, (token) => {
-		if (token === '"') inString = !inString;
-		const large = !inString && /^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token));
-		return large ? `"${MARK}${token}"` : token;
-	});
-	return JSON.parse(marked, (_key, item: unknown) =>
-		typeof item === 'string' && item.startsWith(MARK) ? BigInt(item.slice(MARK.length)) : item,
+	if (!/\d{16}/.test(text)) return JSON.parse(text); // a reviver is several times slower
+	return json.parse(text, (_key, item, { source }) =>
+		typeof item === 'number' && !Number.isSafeInteger(item) && /^-?\d+$/.test(source) ? BigInt(source) : item,
 	);
 }
 

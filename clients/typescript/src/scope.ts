@@ -153,11 +153,10 @@ export class Scope {
 			// The application gets one turn of the event loop to issue its next statement.
 			await setImmediate();
 			if (pending().length === 0 || this.lost || performance.now() >= deadline) break;
-			let timer: NodeJS.Timeout | undefined;
-			await new Promise<void>((resolve) => {
-				this.#wake = resolve;
-				timer = setTimeout(resolve, deadline - performance.now());
-			});
+			const { promise: woken, resolve } = Promise.withResolvers<void>();
+			this.#wake = resolve;
+			const timer = setTimeout(resolve, deadline - performance.now());
+			await woken;
 			clearTimeout(timer);
 		}
 		this.ended ||= this.kind === 'block';

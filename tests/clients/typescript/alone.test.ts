@@ -41,7 +41,7 @@ function checkTypes(entries: string[]): void {
 	});
 	const files = ['use.mts', 'use.cts'];
 	for (const file of files) writeFileSync(`${folder}/${file}`, uses.join(''));
-	const options = '--noEmit --strict --module node16 --target es2022 --lib es2022 --types node'.split(' ');
+	const options = '--noEmit --strict --module nodenext --target es2025 --lib es2025 --types node'.split(' ');
 	run(`${packed}/node_modules/.bin/tsc`, ...options, ...files);
 }
 

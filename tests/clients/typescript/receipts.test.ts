@@ -15,8 +15,8 @@ import express from 'express';
 import Fastify from 'fastify';
 import { Hono, type MiddlewareHandler } from 'hono';
 import { every } from 'hono/combine';
-import { Hono as Hono5 } from 'hono5';
-import { every as every5 } from 'hono5/combine';
+import { Hono as Hono4 } from 'hono4';
+import { every as every4 } from 'hono4/combine';
 import Koa from 'koa';
 import mysql from 'mysql2/promise';
 import pg from 'pg';
@@ -151,7 +151,7 @@ const frameworks: Record<string, [() => Listener | Promise<Listener>, ...string[
 		},
 	],
 	Hono: [() => onHono(Hono, every), 'page', 'inline', 'combined'],
-	'Hono 5': [() => onHono(Hono5 as never, every5 as never), 'page', 'inline', 'combined'],
+	'Hono 4': [() => onHono(Hono4 as never, every4 as never), 'page', 'inline', 'combined'],
 };
 
 function onHono(App: typeof Hono, combine: typeof every) {

@@ -377,7 +377,7 @@ await test('a COMMIT that PostgreSQL turns into a rollback fails the block', asy
 
 await test('bind() keeps 20 blocks apart in a shared queue', async () => {
 	const [p, queue] = [randomUUID(), new PQueue({ concurrency: 1, autoStart: false })];
-	queue.on('add', () => queue.size === 20 && queue.start());
+	queue.addEventListener('add', () => queue.size === 20 && queue.start());
 	await Promise.all(
 		[...'abcdefghijklmnopqrst'].map((id, i) =>
 			(i % 2 ? declined : block)(() => queue.add(bind(() => insert(pools.postgresql, p + id)))),
@@ -506,7 +506,10 @@ await test('streams flow, and an open local transaction fails a response in boun
 		Readable.from(Array.from({ length: 48 }, () => Buffer.alloc(1 << 16))).pipe(response),
 	);
 	app.post('/:kind', async ({ params }, response) => {
-		if (params.kind === 'stream') await Promise.all([response.write('first'), event(client, 'received')]);
+		if (params.kind === 'stream') {
+			response.write('first');
+			await event(client, 'received');
+		}
 		await db.query('BEGIN');
 		await insert(db, randomUUID());
 		response.end();

@@ -105,11 +105,8 @@ interface FastifyReply {
 }
 
 function watchFastify(request: { is404: unknown }, reply: FastifyReply, watch: Watch): void {
-	// Fastify 5 announces a handler's start, if Node's tracing channels have this property.
-	const { tracingChannel } = diagnostics as { tracingChannel?: (name: string) => object };
-	const announces =
-		parseInt(reply.server?.version ?? '') >= 5 &&
-		'hasSubscribers' in (tracingChannel?.('fastify.request.handler') ?? {});
+	// Since version 5, Fastify announces a handler's start.
+	const announces = parseInt(reply.server?.version ?? '') >= 5;
 	watch.inHandler = !announces && !request.is404;
 	const { send } = reply;
 	reply.send = (payload) => {

@@ -1,6 +1,4 @@
 // Likely bugs, no style. tests/tidy/lint.py runs this on new files.
-import { dirname } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import eslint from '@eslint/js';
 import { defineConfig } from 'eslint/config';
 import { parser, plugin } from 'typescript-eslint';
@@ -26,7 +24,7 @@ export default defineConfig(eslint.configs.recommended, javascript, browserTests
 		parserOptions: {
 			// what tsconfig.json leaves out
 			projectService: { allowDefaultProject: ['*.ts', 'tests/*.ts', 'repository/tests/live/clients/*.ts'] },
-			tsconfigRootDir: dirname(fileURLToPath(import.meta.url)),
+			tsconfigRootDir: import.meta.dirname,
 		},
 	},
 	rules: {

@@ -8,7 +8,6 @@ export default defineConfig({
 	experimental: {
 		renderBuiltUrl: (file, { hostType }) => (hostType === 'html' ? `/${file}` : { relative: true }),
 	},
-	esbuild: { jsx: 'automatic', jsxImportSource: 'preact' },
 	build: {
 		target: 'es2020',
 		outDir: 'dist',

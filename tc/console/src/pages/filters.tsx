@@ -1,5 +1,5 @@
 /* What the lists have in common: filters in the address, and pages. */
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { t } from '../i18n';
 import { Link, urlOf } from '../lib/router';
 
@@ -20,12 +20,13 @@ export function Typed({ name, label, query, change, search }: {
 	const latest = useRef(change);
 	latest.current = change;
 	useEffect(() => setText(query[name] ?? ''), [query[name]]);
-	useEffect(() => () => clearTimeout(timer.current), []);
+	// Preact runs the cleanup of useEffect() after the next paint, so the timer could still change the next page's URL.
+	useLayoutEffect(() => () => clearTimeout(timer.current), []);
 	return (
 		<label>
 			<span>{label}</span>
 			<input
-				type={search ? 'search' : 'text'}
+				{...(search ? { type: 'search' } : { type: 'text' })}
 				value={text}
 				spellcheck={false}
 				onInput={(e) => {

@@ -26,7 +26,7 @@ function Field({ label, type, value, onInput, autocomplete, focus }: {
 			<span>{label}</span>
 			<input
 				ref={input}
-				type={type}
+				{...(type === 'password' ? { type: 'password' } : { type: 'text' })}
 				value={value}
 				required
 				autocomplete={autocomplete}

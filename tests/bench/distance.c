@@ -143,7 +143,7 @@ static void *accept_clients(void *arg)
 		r->client = accept(d->listener, NULL, NULL);
 		r->server = socket(AF_INET, SOCK_STREAM, 0);
 		REQUIRE(r->client >= 0 && r->server >= 0);
-		/* If this fails, so does the first read. */
+		/* If this fails, so does the first read. NOLINTNEXTLINE(bugprone-unused-return-value) */
 		(void)connect(r->server, (const struct sockaddr *)&to,
 			      sizeof to);
 		(void)setsockopt(r->client, IPPROTO_TCP, TCP_NODELAY, &on,

@@ -74,8 +74,8 @@ static void *load_other_library(void)
 		/* NOLINTNEXTLINE(cert-env33-c): the project's own script */
 		FILE *script = popen(CONDA_SCRIPT " prefix mysql", "r");
 
-		assert_non_null(fgets(prefix, sizeof prefix, script));
-		assert_int_equal(pclose(script), 0);
+		assert_true(script && fgets(prefix, sizeof prefix, script));
+		assert_true(script && pclose(script) == 0);
 		prefix[strcspn(prefix, "\n")] = '\0';
 		(void)snprintf(path, sizeof path, "%s/lib/libmysqlclient.so",
 			       prefix);

@@ -177,6 +177,7 @@ static void draw_table(struct shapes *s, struct shape *t, struct dice *d)
 			*c = (struct column){ .kind = &kinds[KIND_INT],
 					      .made = true };
 	}
+	REQUIRE(t->n > 0 && t->n >= t->n_key);
 	if (dice_one_in(d, t->table ? 2 : 6))
 		draw_reference(s, t, d);
 	t->two_only = t->n - t->n_key >= 2 && dice_one_in(d, 4) &&
@@ -232,8 +233,10 @@ static void put_column(struct buf *out, struct dice *d, const struct shapes *s,
 static void put_reference(struct buf *out, struct dice *d,
 			  const struct shape *t)
 {
-	const struct column *c = &t->columns[t->n - 1];
+	const struct column *c;
 
+	REQUIRE(t->n > 0);
+	c = &t->columns[t->n - 1];
 	if (!c->refers)
 		return;
 	buf_printf(out, ", FOREIGN KEY (c%u) REFERENCES t%u (c0)", t->n - 1,

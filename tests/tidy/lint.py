@@ -60,6 +60,8 @@ CLANG_TIDY = ",".join(
 )
 # VAList does not know C23's va_start().
 ANALYZER = ",clang-analyzer-*,-clang-analyzer-security.insecureAPI.*,-clang-analyzer-security.VAList"
+# Tests run their own commands, and scan what their own servers print.
+IN_TESTS = ",-bugprone-command-processor,-bugprone-unchecked-string-to-number-conversion,-clang-analyzer-optin.taint.*"
 # The analyzer sees one file at a time. What these functions of ours return, it
 # must know, or it takes a failure for a success: NAME.model is NAME in short.
 MODELS = f"{HERE}/models"
@@ -141,7 +143,7 @@ def lint_c(root, build, files):
     models = {model: verdicts.digest(f"{MODELS}/{model}") for model in sorted(os.listdir(MODELS))}
 
     def one(path):
-        checks = CLANG_TIDY + (ANALYZER if path in analyzed else "")
+        checks = CLANG_TIDY + (ANALYZER if path in analyzed else "") + (IN_TESTS if path.startswith("tests/") else "")
         options = ["--quiet", *known, "--checks=" + checks, "--config={}", "--warnings-as-errors=*"]
         options += ["--header-filter=^$"]  # a new header has its own run, and an old one is left alone
         source = os.path.join(root, path)

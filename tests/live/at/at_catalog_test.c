@@ -318,7 +318,7 @@ static void play_step(struct at_world *w, const struct story *s,
 	struct treaty_tx *tx = at_desk_begin(&w->desk);
 	int rc = treaty_at_exec(w->at, step->sql, NULL, 0, NULL);
 
-	if (rc != (step->refusal ? TREATY_E_UNSUPPORTED : OK) ||
+	if (rc != (step->refusal ? TREATY_E_UNSUPPORTED : TREATY_OK) ||
 	    (step->refusal && !strstr(treaty_last_error(), step->refusal)))
 		fail_msg("%s\n%s\n%s", s->schema, step->sql,
 			 rc == OK ? "was not refused" : treaty_last_error());

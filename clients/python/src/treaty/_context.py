@@ -11,6 +11,7 @@ from copy import deepcopy
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from functools import wraps
+from multiprocessing.process import BaseProcess
 from typing import Any, Generic, TypeVar, cast, overload
 from weakref import WeakValueDictionary
 
@@ -18,6 +19,7 @@ from ._coordinator import Coordinator
 from ._dependency import in_threaded_dependency, in_threaded_stream, spans_yield
 from ._errors import Conflict, Error, InvalidXid, conflict_row, failure_key, is_conflict, is_refusal
 from ._generator import is_on_stack, thread_or_task, yielding_frame
+from ._threads import uninherited
 
 log = logging.getLogger("treaty")
 T = TypeVar("T")
@@ -339,7 +341,7 @@ class Binding:
         self.outcome.add(committed, callback)
 
 
-_binding: ContextVar[Binding | None] = ContextVar("treaty_binding")
+_binding: ContextVar[Binding | None] = uninherited("treaty_binding")
 # The blocks of this process, so that work under bind(xid) counts as theirs.
 blocks: WeakValueDictionary[str, Binding] = WeakValueDictionary()
 
@@ -359,7 +361,7 @@ def inherited_xid() -> str | None:
 
 
 def current_binding() -> Binding:
-    binding = _binding.get(None)
+    binding = _binding.get()
     if not binding:
         xid = inherited_xid()
         is_explicit = xid or os.environ.get("TREATY_OUTSIDE") == "yes"
@@ -382,15 +384,39 @@ def noting_errors() -> Iterator[None]:
         raise
 
 
-def _unbind_forked() -> None:
+def _is_in_transaction() -> bool:
+    binding = _binding.get()
+    return bool(binding and _innermost(binding).xid)
+
+
+def _unbind_child(started_in_transaction: bool) -> None:
     """A pool's worker runs the tasks of any block, so it must not keep the context of the code that started it."""
-    if binding := _binding.get(None):
-        # Under TREATY_OUTSIDE=yes, the default would let a block's own worker escape.
-        _binding.set(Binding(None, ScopeKind.UNBOUND) if _innermost(binding).xid else None)
+    # Under TREATY_OUTSIDE=yes, the default would let a block's own worker escape.
+    _binding.set(Binding(None, ScopeKind.UNBOUND) if started_in_transaction else None)
 
 
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_unbind_forked)
+class _UnbindsChild:
+    """The start methods forkserver and spawn unpickle the process object in the child, before its code runs."""
+
+    def __reduce__(self) -> tuple[Callable[[bool], None], tuple[bool]]:
+        return _unbind_child, (True,)
+
+
+def _hook_processes() -> None:
+    inner = BaseProcess.start
+
+    @wraps(inner)
+    def start(process: BaseProcess) -> None:
+        if _is_in_transaction():
+            vars(process)["treaty_unbinds"] = _UnbindsChild()
+        inner(process)
+
+    BaseProcess.start = start  # type: ignore[method-assign,assignment]
+    if hasattr(os, "register_at_fork"):
+        os.register_at_fork(after_in_child=lambda: _unbind_child(_is_in_transaction()))
+
+
+_hook_processes()
 
 
 def current_xid() -> str | None:
@@ -405,7 +431,7 @@ def use(binding: Binding) -> Iterator[None]:
         yield
     finally:
         # A generator may end after its consumer has entered or left a block.
-        if not binding.resolve or _binding.get(None) is binding:
+        if not binding.resolve or _binding.get() is binding:
             _binding.reset(token)
 
 
@@ -417,7 +443,7 @@ def enter(binding: Binding) -> Iterator[None]:
         yield
         return
     if in_threaded_dependency() or in_threaded_stream():
-        if _binding.get(None) and not binding.inner:
+        if _binding.get() and not binding.inner:
             outer.inner = binding
             try:
                 yield
@@ -479,7 +505,7 @@ def _outside() -> Iterator[None]:
         with enter(own):
             yield
         return
-    previous, consumer = _binding.get(None), thread_or_task()
+    previous, consumer = _binding.get(), thread_or_task()
 
     def resolve() -> Binding:
         is_consumer = thread_or_task() is consumer
@@ -504,7 +530,7 @@ def outside() -> Block[None]:
 
 @contextmanager
 def _bind_xid(xid: str) -> Iterator[None]:
-    outer = _innermost(found) if (found := _binding.get(None)) else Binding(None)
+    outer = _innermost(found) if (found := _binding.get()) else Binding(None)
     if outer.execution and not outer.xid:  # its writes would have no key
         outer.execution.has_escaped = True
     owner = outer if outer.execution and outer.xid == xid else blocks.get(xid)

@@ -21,6 +21,7 @@ from ._barrier import DB, BaseBarrier, InProgress, Row, Verdict, is_diagnosis
 from ._errors import Diagnosis, Error, Refused, refusal_name
 from ._io import encode, run
 from ._participant import Endpoint, Response, error_response, failure_response, log
+from ._threads import uninherited
 
 Json = dict[str, Any]
 
@@ -28,7 +29,7 @@ _ACTIONS = ("step", "undoable", "pivot")
 # How long a call waits for the pool: half of the step's timeout, within these bounds.
 _POOL_WAIT_MIN_S, _POOL_WAIT_MAX_S = 0.5, 5.0
 _NO_ARGUMENT: Any = object()
-_working: ContextVar[object] = ContextVar("treaty_saga_work", default=None)  # the pass whose action or undo runs
+_working: ContextVar[object] = uninherited("treaty_saga_work")  # the pass whose action or undo runs
 
 
 @dataclass(frozen=True)

@@ -42,6 +42,7 @@ from ._escape import check_unjoined_read
 from ._hook.private import require_call
 from ._io import AsyncIO, BlockingIO, run
 from ._participant import Endpoint, Response, error_response
+from ._threads import uninherited
 from .asgi import scope_xid
 from .wsgi import BoundBody, environ_header, environ_xid, read_limited
 
@@ -114,7 +115,7 @@ class _Request:
             _request.reset(token)
 
 
-_request: ContextVar[_Request] = ContextVar("treaty_request")
+_request: ContextVar[_Request | None] = uninherited("treaty_request")
 
 
 def _check_end_of_stream(binding: Binding) -> None:
@@ -207,7 +208,7 @@ def _watch_views() -> None:
 
     @wraps(make_view_atomic)
     def make_watched(handler: BaseHandler, view: Any) -> Any:
-        atomic, request = make_view_atomic(handler, view), _request.get(None)
+        atomic, request = make_view_atomic(handler, view), _request.get()
         if not request or not request.token:
             return atomic
 
@@ -266,7 +267,7 @@ def middleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[HttpRequ
 
 def _joining(function: View, required: bool, is_view: bool = True) -> View:
     def join() -> Binding | HttpResponse:
-        binding, request = current_binding(), _request.get(None)
+        binding, request = current_binding(), _request.get()
         try:
             if request and binding is request.binding:
                 request.join()

@@ -20,6 +20,7 @@ from kombu.serialization import registry  # type: ignore[attr-defined]
 
 from .. import commit, rollback, status
 from .._client import COMMIT_STATUSES
+from .._threads import uninherited
 from ..celery import JoinedTask
 
 log = logging.getLogger("treaty")
@@ -27,7 +28,7 @@ HEADER = "treaty_after"
 _SERIALIZER = "treaty_serializer"
 POLL_INTERVAL = 1.0
 
-_awaited_xid: ContextVar[str | None] = ContextVar("treaty_awaited_xid", default=None)
+_awaited_xid: ContextVar[str | None] = uninherited("treaty_awaited_xid")
 
 
 def only_sends_task(function: object) -> bool:

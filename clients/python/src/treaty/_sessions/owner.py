@@ -14,11 +14,13 @@ from importlib.util import find_spec
 from types import FrameType
 from typing import Any, NamedTuple
 
+from .._threads import uninherited
+
 _THREAD_STARTERS = ("threading", "concurrent.futures.", "anyio.")
-_request_task: ContextVar["asyncio.Task[Any] | None"] = ContextVar("treaty_request_task", default=None)
+_request_task: ContextVar[asyncio.Task[Any] | None] = uninherited("treaty_request_task")
 
 
-def _current_task() -> "asyncio.Task[Any] | None":
+def _current_task() -> asyncio.Task[Any] | None:
     try:
         return asyncio.current_task()
     except RuntimeError:
@@ -35,12 +37,12 @@ def _outermost_call(frame: FrameType | None) -> FrameType | None:
 
 
 class Owner(NamedTuple):
-    task: "asyncio.Task[Any] | None"  # in a worker thread, that of its Starlette request
+    task: asyncio.Task[Any] | None  # in a worker thread, that of its Starlette request
     call: FrameType | None = None  # None in a task
     thread: int = 0
 
     @staticmethod
-    def current() -> "Owner":
+    def current() -> Owner:
         if task := _current_task():
             return Owner(task)
         return Owner(_request_task.get(), _outermost_call(sys._getframe()), threading.get_ident())
@@ -51,7 +53,7 @@ class Owner(NamedTuple):
     def has_ended(self) -> bool:
         return not self._is_in_call() if self.call else bool(self.task and self.task.done())
 
-    def precedes(self, other: "Owner") -> bool:
+    def precedes(self, other: Owner) -> bool:
         """True if `other` is the same code, or a later step of the same request."""
         return self == other or self.task is not None and self.task is other.task and not self._is_in_call()
 

@@ -21,7 +21,7 @@ from datetime import timedelta
 from enum import Enum, auto
 from functools import cache
 from time import monotonic
-from typing import Any, Generic, Literal, NamedTuple, TypeVar, cast
+from typing import Any, Literal, NamedTuple, cast
 
 from ._context import BarrierWork, current_binding, outside
 from ._coordinator import check_environment
@@ -29,7 +29,6 @@ from ._errors import Diagnosis, Error, Unknown, is_conflict, is_in_failed_transa
 from ._io import as_async, run
 
 log = logging.getLogger("treaty")
-DB = TypeVar("DB")
 
 _PURGE_ROWS_MAX = 10000
 _CREATE_RETRY_S = 60
@@ -183,7 +182,7 @@ def _partial_error(row: Row) -> Unknown:
     return error
 
 
-class BaseBarrier(ABC, Generic[DB]):
+class BaseBarrier[DB](ABC):
     def __init__(self, dialect: str, table: str) -> None:
         check_environment()
         self.dialect = "mysql" if dialect == "mariadb" else dialect
@@ -205,7 +204,7 @@ class BaseBarrier(ABC, Generic[DB]):
     @abstractmethod
     async def _query(self, db: DB, sql: str, values: Sequence[str]) -> Result: ...
 
-    def _check_flushed(self, db: DB) -> None:
+    def _check_flushed(self, db: DB) -> None:  # noqa: B027
         """Raises if an ORM holds changes that the commit would leave out."""
 
     def ddl(self) -> list[str]:
@@ -584,7 +583,7 @@ class BaseBarrier(ABC, Generic[DB]):
         return reason != "rollback"
 
 
-class Barrier(BaseBarrier[DB]):
+class Barrier[DB](BaseBarrier[DB]):
     """A barrier table, and the way to its database. Handlers receive a `DB`."""
 
     @abstractmethod
@@ -615,7 +614,7 @@ class Barrier(BaseBarrier[DB]):
         return self.execute(db, sql, values)
 
 
-class AsyncBarrier(BaseBarrier[DB]):
+class AsyncBarrier[DB](BaseBarrier[DB]):
     """A barrier table, and the way to its database, for asyncio. Handlers receive a `DB`."""
 
     @abstractmethod
@@ -654,7 +653,7 @@ def execute_on_cursor(cursor: Any, sql: str, values: Sequence[str], placeholder:
         )
 
 
-class DBAPIBarrier(Barrier[DB]):
+class DBAPIBarrier[DB](Barrier[DB]):
     """A barrier on sqlite3, PyMySQL, psycopg or a similar driver.
 
     `connect` returns a connection for one local transaction, after which it is closed.

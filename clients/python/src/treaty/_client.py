@@ -19,10 +19,10 @@ from collections.abc import (
 from contextlib import AbstractContextManager, asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import partial, wraps
-from typing import Any, Concatenate, Generic, ParamSpec, TypedDict, TypeVar, Unpack
+from typing import Any, Concatenate, TypedDict, Unpack
 from urllib.parse import quote, urlencode
 
-from ._barrier import DB, AsyncBarrier, Barrier, BaseBarrier, Verdict, sender_row
+from ._barrier import AsyncBarrier, Barrier, BaseBarrier, Verdict, sender_row
 from ._calls.execution import open_key
 from ._calls.wire import PARTICIPANT, RECEIPT_HEADER, without_secrets
 from ._context import (
@@ -58,8 +58,6 @@ from ._io import AsyncIO, BlockingContext, BlockingIO, Connections, NoReply, bac
 from ._queue import Queue, QueueFailed, QueueTimeout
 
 log = logging.getLogger("treaty")
-P = ParamSpec("P")
-T = TypeVar("T")
 
 ROLLBACK_WAIT = 3.0
 IN_FLIGHT_WAIT = 2.0
@@ -153,7 +151,7 @@ class Saga:
 
 
 @dataclass(frozen=True)
-class Message(Generic[DB]):
+class Message[DB]:
     """A prepared message. `db` is the connection of its open local transaction."""
 
     xid: str
@@ -494,7 +492,7 @@ class AsyncClient:
         if why := why or binding.unfinished() or ("a part of it failed" if binding.failed else ""):
             raise RolledBack(f"{binding.xid} is rolled back, because {why}", xid=binding.xid)
 
-    async def retry(
+    async def retry[T](
         self, name: str, work: Callable[[], Awaitable[T]], *, attempts: int = 10, **options: Unpack[BlockOptions]
     ) -> T:
         """Runs work() as one global transaction, and returns its result or raises its error.
@@ -821,7 +819,7 @@ class AsyncClient:
             await self._register(binding, xid, {"mode": "MSG", **delivery})
 
     @asynccontextmanager
-    async def message(
+    async def message[DB](
         self,
         name: str,
         barrier: BaseBarrier[DB],
@@ -891,7 +889,7 @@ class AsyncClient:
         await self._clean_up(self._post("messages", xid, "submit", {}))
 
 
-def _blocking(
+def _blocking[**P, T](
     method: Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate["Client", P], T]:
     @wraps(method)
@@ -957,7 +955,7 @@ class Client:
             does_io=True,
         )
 
-    def retry(self, name: str, work: Callable[[], T], *, attempts: int = 10, **options: Unpack[BlockOptions]) -> T:
+    def retry[T](self, name: str, work: Callable[[], T], *, attempts: int = 10, **options: Unpack[BlockOptions]) -> T:
         """Runs work() as one global transaction, and returns its result or raises its error.
 
         After a lock conflict it runs work() again in a new transaction, so read everything inside it.
@@ -989,7 +987,7 @@ class Client:
 
         return run(self._core.retry(name, call, attempts=attempts, **options))
 
-    def message(
+    def message[DB](
         self,
         name: str,
         barrier: Barrier[DB],

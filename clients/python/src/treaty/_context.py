@@ -12,18 +12,16 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from functools import wraps
 from multiprocessing.process import BaseProcess
-from typing import Any, Generic, TypeVar, cast, overload
+from typing import Any, cast, overload
 from weakref import WeakValueDictionary
 
 from ._coordinator import Coordinator
 from ._dependency import in_threaded_dependency, in_threaded_stream, spans_yield
 from ._errors import Conflict, Error, InvalidXid, conflict_row, failure_key, is_conflict, is_refusal
 from ._generator import is_on_stack, thread_or_task, yielding_frame
-from ._threads import uninherited
+from ._hook.threads import uninherited
 
 log = logging.getLogger("treaty")
-T = TypeVar("T")
-Function = TypeVar("Function", bound=Callable[..., Any])
 
 # libtreaty and Seata use the first. nginx, gunicorn and Django's runserver drop
 # headers with an underscore, so every request also carries the second.
@@ -456,7 +454,7 @@ def enter(binding: Binding) -> Iterator[None]:
         yield
 
 
-class Block(Generic[T]):
+class Block[T]:
     """A context manager that also decorates a function, with a new block for each call."""
 
     def __init__(self, new: Callable[[], AbstractContextManager[T]], does_io: bool = False) -> None:
@@ -469,7 +467,7 @@ class Block(Generic[T]):
     def __exit__(self, *error: Any) -> None:
         self._manager.__exit__(*error)
 
-    def __call__(self, function: Function) -> Function:
+    def __call__[Function: Callable[..., Any]](self, function: Function) -> Function:
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
             raise TypeError("a generator runs after its call has returned: use `with` inside it, between its yields")
         is_async = inspect.iscoroutinefunction(function)
@@ -543,7 +541,7 @@ def _bind_xid(xid: str) -> Iterator[None]:
 @overload
 def bind(xid: str | None) -> Block[None]: ...
 @overload
-def bind(xid: Function) -> Function: ...
+def bind[Function: Callable[..., Any]](xid: Function) -> Function: ...
 def bind(xid: str | Callable[..., Any] | None) -> Any:
     """Given a function, returns one that runs in the caller's transaction from any thread.
 

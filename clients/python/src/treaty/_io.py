@@ -24,10 +24,9 @@ from contextlib import (
 from dataclasses import dataclass
 from functools import cache
 from types import SimpleNamespace, TracebackType
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 from urllib.parse import urlsplit
 
-T = TypeVar("T")
 
 CONNECT_TIMEOUT = 2.0
 IDLE_CONNECTIONS_MAX = 32  # for each origin
@@ -37,7 +36,7 @@ _PRINTABLE = re.compile(r"[!-~]+")
 _LENGTH = re.compile(rb"\r\ncontent-length: (\d{1,9})\r\n")
 
 
-def run(coroutine: Coroutine[Any, Any, T]) -> T:
+def run[T](coroutine: Coroutine[Any, Any, T]) -> T:
     try:
         coroutine.send(None)
     except StopIteration as done:
@@ -47,7 +46,7 @@ def run(coroutine: Coroutine[Any, Any, T]) -> T:
     raise TypeError("asynchronous code was called through a synchronous interface")
 
 
-class BlockingContext(Generic[T]):
+class BlockingContext[T]:
     """An asynchronous context manager that never suspends, for a plain `with`."""
 
     def __init__(self, manager: AbstractAsyncContextManager[T]) -> None:
@@ -63,7 +62,7 @@ class BlockingContext(Generic[T]):
 
 
 @asynccontextmanager
-async def as_async(manager: AbstractContextManager[T]) -> AsyncIterator[T]:
+async def as_async[T](manager: AbstractContextManager[T]) -> AsyncIterator[T]:
     with manager as value:
         yield value
 
@@ -75,7 +74,7 @@ def _threads(pid: int) -> ThreadPoolExecutor:
 
 
 class AsyncIO:
-    async def call(self, function: Callable[[], T]) -> T:
+    async def call[T](self, function: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(_threads(os.getpid()), function)
 
     async def sleep(self, seconds: float) -> None:
@@ -86,7 +85,7 @@ class AsyncIO:
 
 
 class BlockingIO(AsyncIO):
-    async def call(self, function: Callable[[], T]) -> T:
+    async def call[T](self, function: Callable[[], T]) -> T:
         return function()
 
     async def sleep(self, seconds: float) -> None:

@@ -11,17 +11,16 @@ from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 from urllib.parse import parse_qs
 
-from ._barrier import DB, AsyncBarrier, BaseBarrier, InProgress, Row, Verdict, is_diagnosis, work_key
+from ._barrier import AsyncBarrier, BaseBarrier, InProgress, Row, Verdict, is_diagnosis, work_key
 from ._calls.wire import PARTICIPANT, RECEIPT_HEADER
 from ._context import Binding, use
 from ._errors import Diagnosis, Error, Refused, is_conflict, refusal_name
 from ._io import AsyncIO, BlockingIO, encode, run
 
 log = logging.getLogger("treaty")
-Handler = TypeVar("Handler", bound=Callable[..., Any])
 
 _OPS = ("try", "confirm", "cancel", "action", "compensate")
 # MySQL's INSERT IGNORE would silently cut a longer value.
@@ -76,7 +75,7 @@ class Call:
         return json.loads(self.body) if self.body else None
 
 
-class Endpoint(ABC, Generic[DB]):
+class Endpoint[DB](ABC):
     _method: str
 
     def __init__(self, barrier: BaseBarrier[DB]) -> None:
@@ -142,7 +141,7 @@ class Endpoint(ABC, Generic[DB]):
     async def _answer(self, row: Row, body: bytes) -> Response: ...
 
 
-class Participant(Endpoint[DB]):
+class Participant[DB](Endpoint[DB]):
     """One URL that serves a TCC action, a saga step or a message's consumer.
 
     Each handler runs at most once for a branch, in a local transaction that it
@@ -160,7 +159,7 @@ class Participant(Endpoint[DB]):
         self._require_try = require_try
         self._handlers: dict[str, Callable[[DB, Call], Any]] = {}
 
-    def on(self, *ops: str) -> Callable[[Handler], Handler]:
+    def on[Handler: Callable[..., Any]](self, *ops: str) -> Callable[[Handler], Handler]:
         """Registers the handler of try, confirm, cancel, action or compensate.
 
         A message's delivery is an action. The handler of "duplicate" answers a repeated
@@ -219,7 +218,7 @@ class Participant(Endpoint[DB]):
         return Response(200, output)
 
 
-class CheckBack(Endpoint[DB]):
+class CheckBack[DB](Endpoint[DB]):
     """The URL at which the coordinator asks whether a message's sender committed."""
 
     _method = "GET"

@@ -9,7 +9,6 @@ import random
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
 from urllib.parse import quote
 
 from ._context import Binding
@@ -18,7 +17,6 @@ from ._errors import Error, conflict_row
 from ._io import AsyncIO, BlockingIO
 
 log = logging.getLogger("treaty")
-T = TypeVar("T")
 
 WAIT_MS = 20000
 ROWS_MAX = 16
@@ -36,7 +34,7 @@ class QueueTimeout(QueueFailed):
 class _OwnThreadIO(AsyncIO):
     """Waiters would exhaust the shared threads, which the holder needs to commit."""
 
-    async def call(self, function: Callable[[], T]) -> T:
+    async def call[T](self, function: Callable[[], T]) -> T:
         thread = ThreadPoolExecutor(1, "treaty-queue")
         try:
             return await asyncio.get_running_loop().run_in_executor(thread, function)

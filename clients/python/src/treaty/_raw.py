@@ -7,7 +7,7 @@ from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from functools import partial, partialmethod
 from itertools import count
-from typing import Any, TypeVar
+from typing import Any
 from weakref import WeakKeyDictionary
 
 from sqlalchemy import Dialect
@@ -36,7 +36,6 @@ from ._hook.statements import (
 from ._hook.unbound import refuse_stray_sql
 from ._sessions.held import held_after
 
-T = TypeVar("T")
 
 clock = count(1)  # orders checkouts and the transactions of sessions
 # Attributes of a pool entry, whose `info` and `record_info` belong to the application.
@@ -53,11 +52,11 @@ class _GreenletIO(AsyncIO):
     def __init__(self, dbapi: Any) -> None:
         self._dbapi = dbapi
 
-    def _await(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def _await[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         result: T = self._dbapi.run_async(lambda _: coroutine)
         return result
 
-    async def call(self, function: Callable[[], T]) -> T:
+    async def call[T](self, function: Callable[[], T]) -> T:
         return self._await(super().call(function))
 
     async def sleep(self, seconds: float) -> None:
@@ -139,7 +138,7 @@ class ConnectionLock:
                 )
             raise
 
-    def fetch(self, cursor: Any, method: Callable[..., T], *args: Any, **kwargs: Any) -> T:
+    def fetch[T](self, cursor: Any, method: Callable[..., T], *args: Any, **kwargs: Any) -> T:
         """Reads from a server-side cursor."""
         send = partial(method, *args, **kwargs)
         if in_test_mode() or not self.session or not self.session.core.is_direct:

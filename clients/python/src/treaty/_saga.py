@@ -17,11 +17,11 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, NoReturn, overload
 
-from ._barrier import DB, BaseBarrier, InProgress, Row, Verdict, is_diagnosis
+from ._barrier import BaseBarrier, InProgress, Row, Verdict, is_diagnosis
 from ._errors import Diagnosis, Error, Refused, refusal_name
+from ._hook.threads import uninherited
 from ._io import encode, run
 from ._participant import Endpoint, Response, error_response, failure_response, log
-from ._threads import uninherited
 
 Json = dict[str, Any]
 
@@ -525,7 +525,7 @@ class SagaFunction:
         self.code, self.name, self.version, self.strict = code, name, version, strict
         self.is_async = inspect.iscoroutinefunction(code)
 
-    def endpoint(self, barrier: BaseBarrier[DB]) -> Endpoint[DB]:
+    def endpoint[DB](self, barrier: BaseBarrier[DB]) -> Endpoint[DB]:
         """The endpoint that the coordinator calls. Mount it like a Participant."""
         return _SagaEndpoint(barrier, self)
 
@@ -568,7 +568,7 @@ class SagaFunction:
             raise Error(f"saga {self.name} cannot replay {document.get('xid', 'the run')}: {why}") from end
 
 
-class _SagaEndpoint(Endpoint[DB]):
+class _SagaEndpoint[DB](Endpoint[DB]):
     _method = "POST"
 
     def __init__(self, barrier: BaseBarrier[DB], function: SagaFunction) -> None:

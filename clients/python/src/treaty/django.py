@@ -9,7 +9,7 @@ from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import cache, partial, wraps
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from asgiref.sync import async_to_sync, iscoroutinefunction, sync_to_async
 from django.apps import AppConfig
@@ -40,15 +40,13 @@ from ._coordinator import check_environment
 from ._errors import Error, InvalidXid
 from ._escape import check_unjoined_read
 from ._hook.private import require_call
+from ._hook.threads import uninherited
 from ._io import AsyncIO, BlockingIO, run
 from ._participant import Endpoint, Response, error_response
-from ._threads import uninherited
 from .asgi import scope_xid
 from .wsgi import BoundBody, environ_header, environ_xid, read_limited
 
 __all__ = ["Barrier", "Hook", "Once", "may_join", "middleware", "require_xid", "route_middleware", "view"]
-
-View = TypeVar("View", bound=Callable[..., Any])
 
 
 class Hook(AppConfig):
@@ -265,7 +263,7 @@ def middleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[HttpRequ
     return route_middleware(_joining(get_response, required=False, is_view=False))
 
 
-def _joining(function: View, required: bool, is_view: bool = True) -> View:
+def _joining[View: Callable[..., Any]](function: View, required: bool, is_view: bool = True) -> View:
     def join() -> Binding | HttpResponse:
         binding, request = current_binding(), _request.get()
         try:
@@ -301,12 +299,12 @@ def _joining(function: View, required: bool, is_view: bool = True) -> View:
     return cast(View, wrapper)
 
 
-def require_xid(function: View) -> View:
+def require_xid[View: Callable[..., Any]](function: View) -> View:
     """Runs a view in its caller's global transaction. A request without an xid gets 400."""
     return _joining(function, required=True)
 
 
-def may_join(function: View) -> View:
+def may_join[View: Callable[..., Any]](function: View) -> View:
     """Runs a view in its caller's global transaction. A request without an xid runs outside."""
     return _joining(function, required=False)
 
@@ -347,7 +345,7 @@ class Once(_once.Once):
             if cursor.fetchone() is None:
                 cursor.execute(self.ddl()[0])
 
-    def __call__(self, function: View) -> View:
+    def __call__[View: Callable[..., Any]](self, function: View) -> View:
         is_async = iscoroutinefunction(function)
         exempt = set(getattr(function, "_non_atomic_requests", ()))
 

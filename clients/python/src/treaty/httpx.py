@@ -6,7 +6,7 @@ from contextlib import suppress
 from functools import cache
 from importlib import import_module
 from types import ModuleType
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import anyio
 
@@ -29,8 +29,6 @@ class _AnyClient(Protocol):
 
     def send(self, request: Any) -> Any: ...
 
-
-Client = TypeVar("Client", bound=_AnyClient)
 
 _OUTGOING = "treaty.outgoing"  # in a request's extensions
 _FOLLOWS = "treaty.follows_redirects"  # there too; a redirect copies them
@@ -103,7 +101,7 @@ def _stream_class(body: type, *bases: type) -> type:
     return type(body.__name__, (body, *bases), {})
 
 
-def install(client: Client, origins: Iterable[str]) -> Client:
+def install[Client: _AnyClient](client: Client, origins: Iterable[str]) -> Client:
     """Makes a client of httpx or httpx2 send the caller's xid to those origins only, and returns it."""
     library = _library_of(client)
     allowed, is_async = Origins(origins), isinstance(client, library.AsyncClient)

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Callable, Generator, Iterator, Sequen
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, nullcontext, suppress
 from functools import cached_property, partial
 from inspect import isgeneratorfunction, signature
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 from weakref import proxy
 
 import psycopg
@@ -40,8 +40,7 @@ if TYPE_CHECKING:
 
 __all__ = ["AsyncBarrier", "AsyncConnection", "Barrier", "Connection"]
 
-T = TypeVar("T")
-_Gen = Generator[Any, Any, T]
+type _Gen[T] = Generator[Any, Any, T]
 
 # Every kind of cursor calls _start_query() under the connection's lock, so no other thread or task can get
 # between the SET and its statement. No public method can do that. All other SQL goes through _exec_command().
@@ -112,7 +111,7 @@ class _Hook(psycopg.BaseConnection[Any]):
     _held: deque[Any] | None = None  # the results that the stream() of a locking statement has not yielded yet
     _batch: Binding | None = None  # of the transaction around a pipeline's statements in autocommit
 
-    async def _send(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
+    async def _send[T](self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
         """psycopg's own wait()."""
         raise NotImplementedError
 
@@ -137,7 +136,7 @@ class _Hook(psycopg.BaseConnection[Any]):
         arguments = gen.gi_frame.f_locals  # type: ignore[attr-defined]
         return (arguments["query"], arguments["params"]) if "params" in arguments else None
 
-    async def _send_proxied(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
+    async def _send_proxied[T](self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
         """Tells an execution of its writes. _start_query() can neither await nor see a statement's result."""
         method = getattr(gen, "__name__", "")
         if not current_binding().execution or method not in _STATEMENTS | _STREAMS:
@@ -151,7 +150,7 @@ class _Hook(psycopg.BaseConnection[Any]):
         ):
             return await self._send(gen, *args, **kwargs)
 
-    async def _dispatch(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
+    async def _dispatch[T](self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
         session, name = self._treaty, getattr(gen, "__qualname__", "")
         method = name.rpartition(".")[2]
         if self._stream:
@@ -229,7 +228,7 @@ class _Hook(psycopg.BaseConnection[Any]):
             if not self.closed and self.pgconn.pipeline_status:  # the next statement would get the wrong results
                 self.pgconn.finish()
 
-    async def _control(self, gen: _Gen[T]) -> T:
+    async def _control[T](self, gen: _Gen[T]) -> T:
         """Lets the generator update psycopg's state, and sends its commands afterwards.
 
         So a failed seal or registration leaves that state as a failed COMMIT does.
@@ -263,7 +262,7 @@ class _Hook(psycopg.BaseConnection[Any]):
             log.warning("a rollback failed: %s", error)  # the error that caused it matters more
         return result
 
-    async def _continue_stream(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
+    async def _continue_stream[T](self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
         assert self._stream
         manager, stream = self._stream
         stream.is_dropped |= isinstance(sys.exception(), GeneratorExit)
@@ -277,7 +276,7 @@ class _Hook(psycopg.BaseConnection[Any]):
                 failure, self._stream, self._stream_error = self._stream_error, None, None
                 await manager.__aexit__(type(failure) if failure else None, failure, None)
 
-    async def _read_ahead(self, gen: _Gen[T]) -> T:
+    async def _read_ahead[T](self, gen: _Gen[T]) -> T:
         """Answers the first read of a locking statement's stream() or copy() after the statement has ended."""
         assert self._stream
         self._stream[1].holds_rows = False
@@ -303,7 +302,7 @@ class _Hook(psycopg.BaseConnection[Any]):
         self._held = parts
         return self._next_held(gen)
 
-    def _next_held(self, gen: _Gen[T]) -> T:
+    def _next_held[T](self, gen: _Gen[T]) -> T:
         """Leaves the cursor as `gen` would after it has read the next result."""
         cursor = _owner(gen)
         result: Any = self._held.popleft() if self._held else None
@@ -424,10 +423,10 @@ def _nothing() -> PQGen[None]:
 class Connection(psycopg.Connection[Row], _Hook):
     """Runs each statement in the caller's global transaction, or in none."""
 
-    async def _send(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
+    async def _send[T](self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
         return psycopg.Connection.wait(self, gen, *args, **kwargs)
 
-    def wait(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
+    def wait[T](self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
         """Runs an operation through the hook. Only psycopg calls it."""
         if in_test_mode():
             return run(self._send(gen, *args, **kwargs))
@@ -446,10 +445,10 @@ class Connection(psycopg.Connection[Row], _Hook):
 class AsyncConnection(psycopg.AsyncConnection[Row], _Hook):
     """Runs each statement in the caller's global transaction, or in none."""
 
-    async def _send(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
+    async def _send[T](self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
         return await psycopg.AsyncConnection.wait(self, gen, *args, **kwargs)
 
-    async def wait(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
+    async def wait[T](self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
         """Runs an operation through the hook. Only psycopg calls it."""
         if in_test_mode():
             return await self._send(gen, *args, **kwargs)

@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, nullcontext, suppress
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary, WeakSet, WeakValueDictionary
 
 from sqlalchemy import Connection, Engine, TextClause, Transaction, event, text
@@ -33,7 +33,6 @@ if TYPE_CHECKING:  # the asyncio extension needs greenlet
 
 __all__ = ["AsyncBarrier", "Barrier", "install"]
 
-AnyEngine = TypeVar("AnyEngine", bound="Engine | AsyncEngine")
 
 # An entry lives as long as the block or the request that watches it.
 _locals: WeakValueDictionary[int, LocalTransaction] = WeakValueDictionary()
@@ -42,7 +41,7 @@ _began_in: WeakKeyDictionary[Transaction | Connection, str | None] = WeakKeyDict
 _written: WeakSet[Transaction] = WeakSet()  # in the test mode too
 
 
-def install(engine: AnyEngine) -> AnyEngine:
+def install[AnyEngine: Engine | AsyncEngine](engine: AnyEngine) -> AnyEngine:
     """Runs each statement in the caller's global transaction, or in none.
 
     The engine must connect to a database that has capture, or to treaty-proxy. Returns the engine.

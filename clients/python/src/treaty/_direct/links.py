@@ -10,15 +10,13 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from enum import Enum, auto
 from importlib import import_module
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from .._errors import sqlstate
 from .._io import AsyncIO, BlockingIO
 from .._hook.private import require
 from .sql import Kind
 from .values import SIZE_MAX, TEXT, Bound, Doubt, bind_literals, inferred_text, wire_text
-
-T = TypeVar("T")
 
 
 class Status(Enum):
@@ -145,7 +143,7 @@ class Link(ABC):
     async def test(self, condition: str) -> bool:
         return await self.value(f"({condition})::pg_catalog.text") == "true"
 
-    async def ask_aside(self, query: Coroutine[Any, Any, T]) -> T:
+    async def ask_aside[T](self, query: Coroutine[Any, Any, T]) -> T:
         """Runs a query of this link, and leaves an idle connection idle."""
         return await query
 
@@ -249,7 +247,7 @@ class PsycopgLink(Link):
             return bind_literals(sql, values, transformer.as_literal)
         bound = cursor._query_cls(transformer)
         bound.convert(sql, values)
-        texts = list(map(wire_text, bound.params or (), bound.types, bound.formats or ()))
+        texts = list(map(wire_text, bound.params or (), bound.types, bound.formats or (), strict=True))
         return Bound(bound.query.decode(), bound.types, lambda _: texts)
 
     async def call(self, function: str, text: str, array: str, element_type: str) -> str | None:
@@ -332,7 +330,7 @@ class Psycopg2Link(Link):
         else:
             self._query("ROLLBACK")
 
-    async def ask_aside(self, query: Coroutine[Any, Any, T]) -> T:
+    async def ask_aside[T](self, query: Coroutine[Any, Any, T]) -> T:
         connection, autocommit = self._connection, self._connection.autocommit
         if connection.closed or self.driver_has_begun():
             return await query

@@ -23,7 +23,7 @@ from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, c
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from functools import partial
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from .._calls.execution import open_key
 from .._context import WRITE, Binding, current_binding
@@ -39,7 +39,6 @@ from .._hook.statements import LOST_WRITES, STILL_OPEN, ends_transaction
 from .._hook.unbound import refuse_stray_sql
 
 log = logging.getLogger("treaty")
-T = TypeVar("T")
 # Sends a statement between two lists of commands in one round trip, and returns the last command's value.
 Pipeline = Callable[[Sequence[str], Sequence[str]], Awaitable[str | None]]
 
@@ -285,7 +284,7 @@ class Session:
         text = await self._inspect(current_binding(), sql)
         return bool(text and self._needs_wrapper(text))
 
-    async def execute(
+    async def execute[T](
         self,
         sql: str,
         send: Callable[[], Awaitable[T]],
@@ -839,7 +838,7 @@ class BlockingSession:
             run(self.core.detect())
         return bool(self.core.is_direct)
 
-    def execute(
+    def execute[T](
         self,
         sql: str,
         send: Callable[[], T],
@@ -865,7 +864,7 @@ class BlockingSession:
             return send()
         run((self.core.commit if verb == "commit" else self.core.rollback)(_awaitable(send)))
 
-    def fetch(self, send: Callable[[], T], cursor: Any) -> T:
+    def fetch[T](self, send: Callable[[], T], cursor: Any) -> T:
         """A server-side cursor runs its query as it is read. After a COMMIT, it has only stored rows."""
         return send() if self.core.link.status() is Status.IDLE else self.execute("FETCH", send, cursor=cursor)
 
@@ -893,7 +892,7 @@ class BlockingSession:
             replay_copy(copy, list(copy))
         yield copy
 
-    def _stream(self, sql: str, rows: Iterator[T], query: Query | None) -> Iterator[T]:
+    def _stream[T](self, sql: str, rows: Iterator[T], query: Query | None) -> Iterator[T]:
         with BlockingContext(self.core.statement(sql, query)) as stream:
             held = list(rows) if stream.holds_rows else []
             try:
@@ -911,7 +910,7 @@ def iterate(cursor: Any) -> Iterator[Any]:
         yield from rows
 
 
-def _awaitable(function: Callable[[], T]) -> Callable[[], Awaitable[T]]:
+def _awaitable[T](function: Callable[[], T]) -> Callable[[], Awaitable[T]]:
     async def call() -> T:
         return function()
 

@@ -1,1 +1,1 @@
-"""The database hooks' shared code, with or without a proxy, and the hooks for Celery and Django's on_commit()."""
+"""The database hooks' shared code, with or without a proxy, and the hooks for threads, Celery and Django's on_commit()."""

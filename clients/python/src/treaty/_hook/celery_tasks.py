@@ -20,8 +20,8 @@ from kombu.serialization import registry  # type: ignore[attr-defined]
 
 from .. import commit, rollback, status
 from .._client import COMMIT_STATUSES
-from .._threads import uninherited
 from ..celery import JoinedTask
+from .threads import uninherited
 
 log = logging.getLogger("treaty")
 HEADER = "treaty_after"

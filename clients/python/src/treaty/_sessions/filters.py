@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 from weakref import WeakKeyDictionary
 
 from sqlalchemy.orm import InstanceState, LoaderCallableStatus, PassiveFlag, QueryContext, RelationshipProperty
@@ -10,7 +10,7 @@ from sqlalchemy.orm import InstanceState, LoaderCallableStatus, PassiveFlag, Que
 from .._context import current_xid
 from .._errors import Diagnosis
 
-State: TypeAlias = InstanceState[Any]
+type State = InstanceState[Any]
 
 _CACHE = "treaty.filters"  # in a query's attributes
 _filtered: WeakKeyDictionary[State, frozenset[str]] = WeakKeyDictionary()

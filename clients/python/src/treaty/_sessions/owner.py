@@ -14,7 +14,7 @@ from importlib.util import find_spec
 from types import FrameType
 from typing import Any, NamedTuple
 
-from .._threads import uninherited
+from .._hook.threads import uninherited
 
 _THREAD_STARTERS = ("threading", "concurrent.futures.", "anyio.")
 _request_task: ContextVar[asyncio.Task[Any] | None] = uninherited("treaty_request_task")

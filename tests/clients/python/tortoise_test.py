@@ -32,6 +32,9 @@ class Sale(models.Model):
     id = fields.IntField(primary_key=True)
     shelf = fields.ForeignKeyField("models.Shelf")
 
+    class Meta:
+        table = "shelf_sale"  # session_test.py leaves a table "sale" in this database
+
 
 @asynccontextmanager
 async def shop(stock):
@@ -51,7 +54,7 @@ async def shop(stock):
 
 def tables():
     return admin("SELECT id, stock FROM shelf ORDER BY id"), [
-        int(n) for (n,) in admin("SELECT id FROM sale ORDER BY id")
+        int(n) for (n,) in admin("SELECT id FROM shelf_sale ORDER BY id")
     ]
 
 

@@ -94,7 +94,7 @@ def cpu_us(pid):
     try:
         stat = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
         children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return 0
     return sum(map(int, stat[11:15])) * 1e6 / os.sysconf("SC_CLK_TCK") + sum(cpu_us(int(child)) for child in children)
 

@@ -3,11 +3,10 @@
 import sys
 from pathlib import Path
 
-import yaml
-
 ROOT = Path(__file__).resolve().parents[2]
 sys.path += [str(ROOT / "tests"), str(ROOT / "tests/live/script")]
 from fixture import output  # noqa: E402
+from libraries import yaml  # noqa: E402
 
 CHART = ROOT / "packaging/helm/treaty"
 RECIPE = ROOT / "packaging/kubernetes/proxy.yaml"

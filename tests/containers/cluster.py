@@ -88,7 +88,7 @@ def fetch(scheme, host, path, timeout=10, body=None, **headers):
         connection.request("POST" if body else "GET", path, body, headers)
         response = connection.getresponse()
         return response.status, response.read().decode()
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return 0, ""
     finally:
         connection.close()

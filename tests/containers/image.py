@@ -18,11 +18,10 @@ import sys
 import tempfile
 from pathlib import Path
 
-import yaml
-
 sys.dont_write_bytecode = True
 from chart import ROOT  # noqa: E402
 from fixture import check, output, select_cases, until  # noqa: E402
+from libraries import yaml  # noqa: E402
 
 CONTAINER = ROOT / "packaging/container"
 SERVICES = yaml.safe_load((CONTAINER / "compose.yaml").read_text())["services"]

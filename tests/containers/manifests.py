@@ -10,11 +10,10 @@ import sys
 import tempfile
 from pathlib import Path
 
-import yaml
-
 sys.dont_write_bytecode = True
 from chart import CHART, RECIPE, RELEASE, ROOT, helm_command, of_kind, render, tool  # noqa: E402
 from fixture import check, output, select_cases  # noqa: E402
+from libraries import yaml  # noqa: E402
 from python_env import python_env  # noqa: E402
 
 build, treatyd, proxy = sys.argv[1:4]

@@ -40,7 +40,7 @@ class Sale:
             shop.request("POST", path, json.dumps(body))
             answer = shop.getresponse()
             return answer.status, json.load(answer)
-        except (OSError, HTTPException, ValueError):
+        except OSError, HTTPException, ValueError:
             return 0, {}
         finally:
             shop.close()

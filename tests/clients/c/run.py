@@ -228,7 +228,7 @@ def nginx_and_kills_leave_the_books_exact(db, start):
             ]
             try:
                 error = caller.run(block(*steps, attempts=4, timeout_ms=4000))["error"]
-            except (OSError, ValueError, TypeError):
+            except OSError, ValueError, TypeError:
                 error = {"kind": "unknown"}
                 time.sleep(0.1)
             placed.append((order, payer, payee, error and error["kind"]))

@@ -382,7 +382,7 @@ def run_probe(p, callees, cases, pair_cases, words):
                 function(p, *arguments)
                 print(f"ok {time.monotonic() - began:5.2f}s {name}\n", end="", flush=True)
                 results.append(True)
-            except (Exception, SystemExit):
+            except Exception, SystemExit:
                 print(
                     f"FAILED {name}\n{traceback.format_exc()}--- the end of its log\n{p.process.tail()}\n"
                     f"to repeat: {command_for(sys.argv[0], p.db.build, name)}\n",

@@ -56,7 +56,7 @@ service = Service(
         "mysql-dbapi": treaty.DBAPIBarrier(
             engine("MYSQL_URL", "pymysql", isolation_level="AUTOCOMMIT").raw_connection, "mysql"
         ),
-        "sqlite": treaty.DBAPIBarrier(partial(sqlite3.connect, ENV["SQLITE_PATH"], 60), "sqlite"),
+        "sqlite": treaty.DBAPIBarrier(partial(sqlite3.connect, ENV["SQLITE_PATH"], timeout=60), "sqlite"),
     },
     {
         "requests": treaty.requests.Session(PEERS),

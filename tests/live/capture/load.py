@@ -33,7 +33,7 @@ class Link:
             answer = self.session.attempt(text)
         except TimeoutError:
             check(f"{text} gets an answer", False, self.dsn)
-        except (OSError, struct.error):
+        except OSError, struct.error:
             answer = Answer([])
         if answer.error and answer.error.get("S", "FATAL") != "ERROR":
             self.close()
@@ -58,7 +58,7 @@ class Coordinator:
                 status, found = fetch(
                     self.url + path, body, {"Authorization": "Bearer " + self.token.read_text().strip()}
                 )
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 return None
             return status < 500 and status != 401 and (status, found)
 

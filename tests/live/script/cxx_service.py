@@ -49,7 +49,7 @@ class Service(Process):
     def aborts_in(self, route, amount):
         try:
             self.post(route, amount)
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             check_equal("its end", self.process.wait(90), -signal.SIGABRT)
         else:
             check(f"/{route} has ended the process", False, self.tail())

@@ -333,7 +333,7 @@ def exports_stream():
     try:
         response.read()
         check("a truncated transfer fails", False)
-    except (http.client.IncompleteRead, ConnectionError):
+    except http.client.IncompleteRead, ConnectionError:
         pass
     error = piped.communicate()[1].decode()
     check("the command says so", piped.returncode == 1 and "incomplete" in error, error)

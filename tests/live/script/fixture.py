@@ -192,7 +192,7 @@ class Treatyd(Process):
         try:
             headers = {"Authorization": "Bearer " + token.read_text().strip()} if token.exists() else {}
             return fetch(self.url + path, body, headers, tls=self.tls, raw=True)
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return 0, ""
 
     def api(self, path: str, body: object = None) -> Any:

@@ -28,9 +28,11 @@ import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import quote, urlsplit
 
-import jsonschema
 from fixture import select_cases
 from free_port import free_port
+
+sys.path.append(os.path.join(sys.argv[1], "tests"))
+from libraries import jsonschema  # noqa: E402
 
 source, treatyd = sys.argv[1:3]
 NOBODY = "http://127.0.0.1:%d" % free_port()  # may not be called

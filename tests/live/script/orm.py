@@ -126,17 +126,7 @@ def compare(world: World, python: str, framework: str, scheme: str) -> int:
 
 def main() -> int:
     frameworks = select_cases(FRAMEWORKS, sys.argv[5:])
-    # Debian's Python, for which Debian has the drivers; the libraries below
-    # them are the system's, which a preload reaches.
-    python = (
-        python_env(
-            os.path.join(os.path.dirname(build), "orm"),
-            WORK + "/requirements.txt",
-            "/usr/bin/python3",
-            "--system-site-packages",
-        )
-        + "/python"
-    )
+    python = python_env(os.path.join(os.path.dirname(build), "orm"), WORK + "/requirements.txt") + "/python"
     with tempfile.TemporaryDirectory(prefix="treaty-orm-") as folder:
         world = World(folder)
         try:

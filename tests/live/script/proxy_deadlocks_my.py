@@ -227,7 +227,7 @@ def a_shared_lock_can_close_a_cycle() -> None:
     answers = [pool.submit(waiter.query, CREDIT.format(account)) for waiter in waiters]
     done = wait(answers, 40, "FIRST_COMPLETED").done
     check_equal("one is the victim", [answer.result().error for answer in done], [CONFLICT])
-    abandon(*map(Transfer, xids, holders, waiters, answers))
+    abandon(*map(Transfer, xids, holders, waiters, answers, strict=True))
 
 
 def a_stale_view_cancels_nothing() -> None:

@@ -38,6 +38,9 @@ from mysql_wire import (
 )
 from proxy_world import ProxyWorld, client_command, with_port
 
+sys.path.append(os.path.join(sys.argv[1], "tests"))
+from python_env import python_env  # noqa: E402
+
 REFUSED = 29999
 w = ProxyWorld(*sys.argv[1:5], kinds=("mysql",))
 DIRECT = w.dsn["mysql"]
@@ -870,9 +873,10 @@ def mysqldb_begins_with_autocommit_off():
         "print(c.executemany('INSERT INTO t (s) VALUES (%s)', ['x', 'y']), c.lastrowid)\n"
         "db.commit()\n"
     )
+    tools = python_env(w.source + "/build/clients/python/c-drivers", w.source + "/tests/clients/python/c-drivers.txt")
     with rolled_back() as xid:
         done = subprocess.run(
-            ["/usr/bin/python3", "-c", script, str(proxy.ports["mysql"]), xid],
+            [tools + "/python", "-c", script, str(proxy.ports["mysql"]), xid],
             capture_output=True,
             text=True,
             check=False,

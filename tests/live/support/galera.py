@@ -118,7 +118,7 @@ class Node:
         """0: it does not run."""
         try:
             pid = int((self.home / "server.pid").read_text())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return 0
         return pid if is_alive(pid) else 0
 

@@ -88,7 +88,7 @@ def print_table(title: str, headings: list[str], rows: list[list[str]]) -> None:
     widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
     print(title)
     for row in cells if rows else [["none"]]:
-        print("  " + "  ".join(map(str.ljust, row, widths)).rstrip())
+        print("  " + "  ".join(map(str.ljust, row, widths, strict=False)).rstrip())
 
 
 def print_accounts(

@@ -44,7 +44,7 @@ def read_cart(request: HttpRequest) -> dict[str, Any] | JsonResponse:
     """The request's cart, for which its token is then reserved; or the refusal."""
     try:
         form = Cart(dict(json.loads(request.body)))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return failure(400, "the body must be a JSON object")
     if not form.is_valid():
         return failure(400, form.errors.as_text())

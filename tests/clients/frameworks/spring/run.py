@@ -127,7 +127,7 @@ def buy(url: str, buyer: str, orders: list[Order], stop: threading.Event) -> Non
             )[0]
         except ConnectionRefusedError:
             order.status = FAILED
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             order.status = UNKNOWN
         orders.append(order)
         if stop.wait(1 if order.status in (FAILED, UNKNOWN) else 0.05):
@@ -248,7 +248,7 @@ def run_shop(world: World, shop: str, way: str) -> None:
         orders = sell(f"http://127.0.0.1:{store_port}/orders", victims)
         until("all transactions have finished", lambda: not world.tc.api("transactions")["transactions"], RECOVERY_S)
         print(f"ok {shop}, {way}: {audit(world, orders, goods, money)} in {time.monotonic() - began:.0f} s", flush=True)
-    except (AssertionError, SystemExit):
+    except AssertionError, SystemExit:
         print(*(f"--- {name}\n{victim.tail()}" for name, victim in victims.items()), sep="\n")
         raise
     for process in store, wallet, goods.keeper, money.keeper:

@@ -55,8 +55,8 @@ def public_modules() -> set[str]:
 def install(name: str, requirements: list[str]) -> Path:
     """Returns a folder with those libraries, in the pinned versions, and with the package as `build` has installed it."""
     folder = OUT / "dependencies" / name
-    files = HERE.parent / "requirements.txt", PACKAGE / "tests/requirements.txt", HERE.parent / "sqlalchemy-2.1.txt"
-    pins = dict(pin.split("==") for path in files for pin in path.read_text().split())  # 2.1 brings no greenlet
+    files = HERE.parent / "requirements.txt", PACKAGE / "tests/requirements.txt"
+    pins = dict(pin.split("==") for path in files for pin in path.read_text().split())
     stamp, wanted = folder / "installed", repr((requirements, pins))
     if not stamp.exists() or stamp.read_text() != wanted:
         shutil.rmtree(folder, ignore_errors=True)

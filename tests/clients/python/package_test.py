@@ -493,6 +493,22 @@ class Blocks(Case):
         with self.assertRaisesRegex(treaty.Unavailable, "307"):
             client(ca_file=pem).begin("test")
 
+    def test_a_ca_needs_no_key_usage_extension(self):
+        folder = self.enterContext(tempfile.TemporaryDirectory())
+        request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+        signed = "-CA ca -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1"
+        for name, more in ("ca", ""), ("stranger", ""), ("server", signed):
+            command = f"{request} -subj /CN={name} -keyout {name} -out {name} {more}"
+            subprocess.run(command.split(), cwd=folder, check=True, capture_output=True)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(folder + "/server")
+        server = Peer(context)
+        server.answer = lambda *_: (201, {}, b'{"xid": "orders:1:5"}')
+        client = partial(treaty.Client, coordinator_url=server.url, retry_time=0)
+        self.assertEqual(client(ca_file=folder + "/ca").begin("test"), "orders:1:5")
+        with self.assertRaisesRegex(treaty.Unavailable, "CERTIFICATE_VERIFY_FAILED"):
+            client(ca_file=folder + "/stranger").begin("test")
+
 
 class Imports(unittest.TestCase):
     def test_aio_can_be_imported_and_stays_a_client(self):

@@ -33,7 +33,9 @@ def path(name):
 def issue(name, ca=None, *extensions):
     """Writes NAME.pem and NAME.key; without `ca` they are a CA's."""
     signer = (
-        ["-CA", path(ca + ".pem"), "-CAkey", path(ca + ".key"), "-addext", "basicConstraints=CA:FALSE"] if ca else []
+        ["-CA", path(ca + ".pem"), "-CAkey", path(ca + ".key"), "-addext", "basicConstraints=CA:FALSE"]
+        if ca
+        else ["-addext", "keyUsage=keyCertSign"]
     )
     subprocess.run(
         [

@@ -47,7 +47,8 @@ def openssl(*argv):
 def make_ca(name):
     openssl("req", "-x509", "-newkey", "ec", "-pkeyopt",
             "ec_paramgen_curve:P-256", "-nodes", "-keyout", name + ".key",
-            "-out", name + ".pem", "-days", "30", "-subj", "/CN=" + name)
+            "-out", name + ".pem", "-days", "30", "-subj", "/CN=" + name,
+            "-addext", "keyUsage=keyCertSign")
 
 
 def make_cert(name, ca, usage, *more):

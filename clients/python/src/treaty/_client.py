@@ -4,7 +4,6 @@ import inspect
 import logging
 import math
 import os
-import ssl
 import time
 import uuid
 from collections.abc import (
@@ -54,7 +53,7 @@ from ._errors import (
 from ._escape import check_beside_barrier, check_independent_call, check_unjoined
 from ._hook.attempts import Attempt, new_attempt
 from ._hook.driver_errors import comes_from_conflict, is_driver_error, may_follow_rollback
-from ._io import AsyncIO, BlockingContext, BlockingIO, Connections, NoReply, backoff, encode, run
+from ._io import AsyncIO, BlockingContext, BlockingIO, Connections, NoReply, backoff, encode, run, tls_context
 from ._queue import Queue, QueueFailed, QueueTimeout
 
 log = logging.getLogger("treaty")
@@ -78,7 +77,7 @@ _REUSED_SESSION = (
     " the function must call rollback() on it when it fails"
 )
 # Apart from the coordinator's, whose CA and client certificate are not for participants.
-_participants = Connections(ssl.create_default_context)
+_participants = Connections(tls_context)
 
 
 class Delivery(TypedDict, total=False):

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 from ._calls.wire import Targets, parse_targets
 from ._errors import Conflict, Error, Rejected, RolledBack, Unavailable, Unknown
-from ._io import AsyncIO, Connections, NoReply, Reply, encode
+from ._io import AsyncIO, Connections, NoReply, Reply, encode, tls_context
 
 RETRY_TIME = 30.0
 RESPONSE_TIMEOUT = 5.0
@@ -58,7 +58,7 @@ class Settings(TypedDict, total=False):
 
 
 def _tls_context(settings: Settings) -> ssl.SSLContext:
-    context = ssl.create_default_context(cafile=settings.get("ca_file") or os.environ.get("TREATY_CA_FILE") or None)
+    context = tls_context(settings.get("ca_file") or os.environ.get("TREATY_CA_FILE") or None)
     if cert := settings.get("cert") or os.environ.get("TREATY_CERT"):
         context.load_cert_chain(cert, settings.get("key") or os.environ.get("TREATY_KEY") or None)
     return context

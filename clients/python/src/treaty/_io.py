@@ -124,6 +124,16 @@ class NoReply(Exception):
         self.sent = sent
 
 
+def tls_context(ca_file: str | None = None) -> ssl.SSLContext:
+    """Verifies the chain and the host name, as libtreaty and the other packages do.
+
+    Python's default also enforces RFC 5280's profile, and so rejects a CA that a plain `openssl req -x509` has made.
+    """
+    context = ssl.create_default_context(cafile=ca_file)
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
+
+
 class Connections:
     """Keep-alive connections. They follow no redirect and use no HTTP proxy."""
 

@@ -8,7 +8,7 @@ if(NOT TREATY_CONSOLE_DIST AND EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/built/dist/ind
   set(TREATY_CONSOLE_DIST ${CMAKE_CURRENT_SOURCE_DIR}/built/dist)
 endif()
 
-find_package(Python3 REQUIRED COMPONENTS Interpreter)
+find_package(Python3 3.15 REQUIRED COMPONENTS Interpreter)
 set(CONSOLE_OUT ${treaty_BINARY_DIR}/console CACHE PATH
     "where npm builds the web console")
 set(files_c ${CMAKE_CURRENT_BINARY_DIR}/console_files.c)

@@ -1,5 +1,5 @@
 # One set of cases against each client package; see README.md.
-find_package(Python3 REQUIRED COMPONENTS Interpreter)
+find_package(Python3 3.15 REQUIRED COMPONENTS Interpreter)
 
 # package_test(name settings target word…): one call of run.py. A language's tests share its build.
 function(package_test name settings)

@@ -34,7 +34,7 @@ def exchange(url: str, body: bytes, headers: Mapping[str, str], method: str = "P
         response = connection.getresponse()
         try:
             return response.status, end_to_end(response.headers), response.read()
-        except (http.client.IncompleteRead, ConnectionError):
+        except http.client.IncompleteRead, ConnectionError:
             return response.status, end_to_end(response.headers) | {"Content-Length": 100}, b" "
 
 

@@ -125,6 +125,9 @@ def export(tree: Path) -> Path:
         sys.exit(f"cannot read the commit {COMMIT}; this test needs the clone's history (git fetch --unshallow)")
     subprocess.run(["tar", "-x", "-C", tree], input=archive.stdout, check=True)
     replace(tree, "world.py", "/proxy/treaty-proxy", "/bin/treaty-proxy")  # the release's build had a link there
+    # Python 3.15 takes this argument of sqlite3.connect() only by name.
+    replace(tree, "world.py", '"/sqlite.db", LIMIT_S', '"/sqlite.db", timeout=LIMIT_S')
+    replace(tree, "python/on_wsgi.py", 'ENV["SQLITE_PATH"], 60', 'ENV["SQLITE_PATH"], timeout=60')
     # One case needs a row lock that capture cannot see. As the changelog says, a function's lock now waits.
     function = "FUNCTION lock_item(id text) RETURNS int LANGUAGE sql AS 'SELECT n FROM items WHERE id = $1 FOR UPDATE'"
     replace(tree, "direct_world.py", function, "VIEW locked_items AS SELECT * FROM items FOR UPDATE")

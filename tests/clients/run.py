@@ -78,7 +78,7 @@ class Report:
         self.names.append(name)
         try:
             function(*arguments)
-        except (Exception, SystemExit):
+        except Exception, SystemExit:
             print(f"FAILED {title}\n{traceback.format_exc()}", flush=True)
             self.commands.append(command_for(__file__, self.build, target, name, WAYS=way))
             return False

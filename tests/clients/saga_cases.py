@@ -75,7 +75,7 @@ class Order:
         url = f"{self.s.url}/saga/{self.db}?{query}"
         try:
             response = fetch(url, body, {"TX-XID": request.headers["TX_XID"]})
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             return reply(502, {})
         if isinstance(response[1], str):  # the service died in the middle of its response
             return reply(502, {})

@@ -24,8 +24,8 @@ REPEAT_EVERY = len(LANGUAGES)  # so one language repeats each case
 REPEATED_MODULES = {
     "python": [
         "psycopg2/direct_test.LockingReads/undecided",
-        "sqlalchemy-2.1/sqlalchemy_test",
-        "sqlalchemy-2.1/session_test",
+        "sqlalchemy-2.0/sqlalchemy_test",
+        "sqlalchemy-2.0/session_test",
     ],
     "typescript": ["postgres/undecided"],
     "java": ["open-in-view/mysql", "checkouts/mysql"],

@@ -90,7 +90,7 @@ class Service:
         """The results and the error's kind. Without a response the kind is unknown."""
         try:
             status, answer = fetch(self.url + "/run", {"steps": steps, "client": {}}, {"TX-XID": xid} if xid else {})
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return [], "unknown"
         if answer == "":  # the service was stopped between the headers and the body
             return [], "unknown"
@@ -185,7 +185,7 @@ class Load:
         body = json.dumps({"steps": [step], "client": {}}).encode()
         try:
             status, headers, body = exchange(callee.url + "/run", body, request.headers)
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return BAD_GATEWAY
         if not body.strip():
             return BAD_GATEWAY

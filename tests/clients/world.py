@@ -299,7 +299,7 @@ class World:
         )
 
     def sqlite(self, sql):
-        db = sqlite3.connect(self.folder + "/sqlite.db", LIMIT_S, isolation_level=None)
+        db = sqlite3.connect(self.folder + "/sqlite.db", timeout=LIMIT_S, isolation_level=None)
         try:
             return [tuple(map(str, row)) for row in db.execute(sql)]
         finally:

@@ -81,7 +81,7 @@ add_executable(seata_agent seata/agent.c)
 target_link_libraries(seata_agent PRIVATE treaty_agent PkgConfig::PQ
                                           PkgConfig::MYSQL)
 
-find_package(Python3 REQUIRED COMPONENTS Interpreter)
+find_package(Python3 3.15 REQUIRED COMPONENTS Interpreter)
 
 # live_script(name argument…): NAME.py is a test that gets the arguments.
 function(live_script name)

@@ -43,7 +43,7 @@ set_tests_properties(mysql/xa_program_test PROPERTIES LABELS mysql)
 set_tests_properties(mysql/at_locking_read_test PROPERTIES LABELS "mysql;oracle")
 
 # With libmysqlclient: the cases with parameters, and money with the store in MySQL.
-find_package(Python3 REQUIRED COMPONENTS Interpreter)
+find_package(Python3 3.15 REQUIRED COMPONENTS Interpreter)
 set(scripts ${treaty_SOURCE_DIR}/tests/live/script)
 add_test(NAME mysql/parameters COMMAND conformance_test mysql 10_params)
 add_test(NAME mysql/money

@@ -1,4 +1,4 @@
-find_package(Python3 REQUIRED COMPONENTS Interpreter)
+find_package(Python3 3.15 REQUIRED COMPONENTS Interpreter)
 add_test(NAME tidy
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/tidy.py
                  ${treaty_SOURCE_DIR} ${treaty_BINARY_DIR} ${CMAKE_C_COMPILER})

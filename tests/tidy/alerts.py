@@ -13,7 +13,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-import yaml
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from libraries import yaml  # noqa: E402
 
 RULES = Path(sys.argv[1], "packaging/prometheus/alerts.yml").resolve()
 MINUTES = 75

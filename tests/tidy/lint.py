@@ -67,7 +67,15 @@ IN_TESTS = ",-bugprone-command-processor,-bugprone-unchecked-string-to-number-co
 MODELS = f"{HERE}/models"
 # Syntax, names, bugbear's likely bugs, pylint's errors. Not B028 and B904,
 # which are about the wording of warnings and tracebacks.
-RUFF = ["--isolated", "--no-cache", "--quiet", "--output-format=concise", "--select=E9,F,B,PLE", "--ignore=B028,B904"]
+RUFF = [
+    "--isolated",
+    "--target-version=py315",
+    "--no-cache",
+    "--quiet",
+    "--output-format=concise",
+    "--select=E9,F,B,PLE",
+    "--ignore=B028,B904",
+]
 # Every function says its types; old modules that it imports need not.
 MYPY = [
     "--config-file=",

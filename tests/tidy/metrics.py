@@ -13,7 +13,8 @@ import os
 import re
 import sys
 
-import yaml
+sys.path.append(os.path.join(sys.argv[1], "tests"))
+from libraries import yaml  # noqa: E402
 
 source = sys.argv[1]
 PROGRAM = ("tc/host/telemetry/metrics_text.c", "tc/host/telemetry/incident_text.c",

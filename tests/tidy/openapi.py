@@ -15,7 +15,8 @@ import os
 import re
 import sys
 
-import jsonschema
+sys.path.append(os.path.join(sys.argv[1], "tests"))
+from libraries import jsonschema  # noqa: E402
 
 source, = sys.argv[1:]
 wrong = []

@@ -37,7 +37,7 @@ class Verdicts:
     def has_passed(self, options):
         try:
             inputs = json.loads(self.entry(options).read_text())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return False
         return all(self.digest(path) == digest for path, digest in inputs.items())
 

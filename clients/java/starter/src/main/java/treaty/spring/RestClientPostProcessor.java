@@ -20,7 +20,6 @@ import org.springframework.util.ReflectionUtils;
 import org.springframework.web.client.RestClient;
 import org.springframework.web.client.RestTemplate;
 import treaty.Treaty;
-import treaty.internal.Http;
 import treaty.spring.internal.Proxies;
 
 /**
@@ -37,6 +36,7 @@ final class RestClientPostProcessor implements BeanPostProcessor {
     }
 
     @Override
+    @SuppressWarnings("removal") // applications still use RestTemplate
     public Object postProcessAfterInitialization(Object bean, String name) {
         if (bean instanceof RestClient.Builder builder) {
             return builder.requestInterceptors(this::addOnce);
@@ -87,7 +87,7 @@ final class RestClientPostProcessor implements BeanPostProcessor {
                 try (ClientHttpResponse hop = response) {
                     added = first.getAttributes().get(OutgoingCalls.Call.class.getName()) instanceof OutgoingCalls.Call call
                             ? call.redirected(hop.getStatusCode().value(),
-                                    name -> Http.valueOf(name, hop.getHeaders().get(name)),
+                                    name -> TreatyInterceptor.header(hop.getHeaders(), name),
                                     request.getMethod().name(), redirect) : Map.of();
                 }
                 HttpMethod method = redirect.toGet() ? HttpMethod.GET : request.getMethod();

@@ -38,7 +38,7 @@ public final class TreatyInterceptor implements ClientHttpRequestInterceptor {
         try {
             response = execution.execute(request, body);
             HttpHeaders headers = response.getHeaders();
-            return call.responded(response.getStatusCode().value(), name -> Http.valueOf(name, headers.get(name)))
+            return call.responded(response.getStatusCode().value(), name -> header(headers, name))
                     ? new Watched(response, call.watch(response.getBody())) : response;
         } catch (Throwable error) {
             call.finish(error);
@@ -47,6 +47,16 @@ public final class TreatyInterceptor implements ClientHttpRequestInterceptor {
             }
             throw error;
         }
+    }
+
+    /** Avoids HttpHeaders.get(), whose parameter has another type in Spring 6 than in Spring 7. */
+    static String header(HttpHeaders headers, String name) {
+        for (var header : headers.headerSet()) {
+            if (header.getKey().equalsIgnoreCase(name)) {
+                return Http.valueOf(name, header.getValue());
+            }
+        }
+        return Http.valueOf(name, null);
     }
 
     private record Watched(ClientHttpResponse response, InputStream body) implements ClientHttpResponse {

@@ -158,9 +158,10 @@ final class WebClientPostProcessor implements BeanPostProcessor {
                 if (redirect == null) {
                     return Mono.just(response);
                 }
-                return response.getBody().doOnNext(DataBufferUtils::release).then(Mono.defer(() -> {
+                // A method reference would name the declaring class, which only Spring 7 has.
+                return response.getBody().doOnNext(buffer -> DataBufferUtils.release(buffer)).then(Mono.defer(() -> {
                     Map<String, String> added = call.redirected(response.getStatusCode().value(),
-                            name -> Http.valueOf(name, response.getHeaders().get(name)), method.name(), redirect);
+                            name -> TreatyInterceptor.header(response.getHeaders(), name), method.name(), redirect);
                     return follow(call, redirect.toGet() ? HttpMethod.GET : method, redirect.url(), next -> {
                         next.beforeCommit(() -> Mono.fromRunnable(() -> replaceHeaders(next, sent.get(), redirect, added)));
                         return redirect.toGet() ? next.setComplete() : writer.apply(next);

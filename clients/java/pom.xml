@@ -17,8 +17,16 @@
   </modules>
 
   <properties>
-    <httpcore.version>5.3.6</httpcore.version>
-    <maven.compiler.release>17</maven.compiler.release>
+    <!-- tests/clients/java/linkage overrides these, to see that the jars also link with older libraries. -->
+    <boot.version>4.2.1</boot.version>
+    <cloud-commons.version>5.1.1</cloud-commons.version>
+    <feign.version>13.20</feign.version>
+    <junit.version>6.1.3</junit.version>
+    <postgresql.version>42.7.15</postgresql.version>
+    <resilience4j.version>2.4.0</resilience4j.version>
+
+    <httpcore.version>5.5.1</httpcore.version>
+    <maven.compiler.release>25</maven.compiler.release>
     <maven.compiler.parameters>true</maven.compiler.parameters>
     <!-- A copy of this folder lacks the files of cases. In a clone, each module's profile turns its tests on. -->
     <maven.test.skip>true</maven.test.skip>
@@ -28,13 +36,13 @@
   <build>
     <pluginManagement>
       <plugins>
-        <plugin><artifactId>maven-compiler-plugin</artifactId><version>3.14.1</version></plugin>
-        <plugin><artifactId>maven-install-plugin</artifactId><version>3.1.4</version></plugin>
-        <plugin><artifactId>maven-jar-plugin</artifactId><version>3.4.2</version></plugin>
-        <plugin><artifactId>maven-resources-plugin</artifactId><version>3.3.1</version></plugin>
+        <plugin><artifactId>maven-compiler-plugin</artifactId><version>3.16.0</version></plugin>
+        <plugin><artifactId>maven-install-plugin</artifactId><version>3.2.0</version></plugin>
+        <plugin><artifactId>maven-jar-plugin</artifactId><version>3.5.1</version></plugin>
+        <plugin><artifactId>maven-resources-plugin</artifactId><version>3.5.0</version></plugin>
         <plugin>
           <artifactId>maven-surefire-plugin</artifactId>
-          <version>3.5.4</version>
+          <version>3.7.0</version>
           <configuration>
             <!-- The tests log expected errors, and must ignore the settings of the user's own services. -->
             <redirectTestOutputToFile>true</redirectTestOutputToFile>
@@ -45,13 +53,24 @@
     </pluginManagement>
     <plugins>
       <plugin>
+        <artifactId>maven-enforcer-plugin</artifactId>
+        <version>3.8.0</version>
+        <configuration>
+          <rules>
+            <requireJavaVersion><version>${maven.compiler.release}</version></requireJavaVersion>
+            <requireMavenVersion><version>3.10</version></requireMavenVersion>
+          </rules>
+        </configuration>
+        <executions><execution><goals><goal>enforce</goal></goals></execution></executions>
+      </plugin>
+      <plugin>
         <artifactId>maven-source-plugin</artifactId>
-        <version>3.3.1</version>
+        <version>3.5.0</version>
         <executions><execution><goals><goal>jar-no-fork</goal></goals></execution></executions>
       </plugin>
       <plugin>
         <artifactId>maven-javadoc-plugin</artifactId>
-        <version>3.11.2</version>
+        <version>3.12.0</version>
         <configuration>
           <doclint>none</doclint> <!-- the lint suite checks the comments -->
           <detectOfflineLinks>false</detectOfflineLinks>

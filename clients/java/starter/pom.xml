@@ -8,13 +8,13 @@
   </parent>
   <artifactId>treaty-spring-boot-starter</artifactId>
 
-  <!-- One jar serves Spring Boot 3.5 and 4, so the code names no class that has moved between them. -->
+  <!-- One jar serves Spring Boot 3.5 and 4, so the code names no class or method that differs between them. -->
   <dependencyManagement>
     <dependencies>
       <dependency>
         <groupId>org.springframework.boot</groupId>
         <artifactId>spring-boot-dependencies</artifactId>
-        <version>3.5.16</version>
+        <version>${boot.version}</version>
         <type>pom</type>
         <scope>import</scope>
       </dependency>
@@ -78,25 +78,25 @@
     <dependency>
       <groupId>io.github.openfeign</groupId>
       <artifactId>feign-core</artifactId>
-      <version>13.6</version>
+      <version>${feign.version}</version>
       <optional>true</optional>
     </dependency>
     <dependency>
       <groupId>org.springframework.cloud</groupId>
       <artifactId>spring-cloud-commons</artifactId>
-      <version>4.3.0</version>
+      <version>${cloud-commons.version}</version>
       <optional>true</optional>
     </dependency>
     <dependency>
       <groupId>io.github.resilience4j</groupId>
       <artifactId>resilience4j-bulkhead</artifactId>
-      <version>2.2.0</version>
+      <version>${resilience4j.version}</version>
       <optional>true</optional>
     </dependency>
     <dependency>
       <groupId>org.apache.dubbo</groupId>
       <artifactId>dubbo</artifactId>
-      <version>3.3.6</version>
+      <version>3.3.8</version>
       <optional>true</optional>
     </dependency>
   </dependencies>
@@ -134,7 +134,17 @@
         </dependency>
         <dependency>
           <groupId>org.springframework.boot</groupId>
-          <artifactId>spring-boot-test-autoconfigure</artifactId>
+          <artifactId>spring-boot-webmvc-test</artifactId>
+          <scope>test</scope>
+        </dependency>
+        <dependency>
+          <groupId>org.springframework.boot</groupId>
+          <artifactId>spring-boot-jdbc</artifactId>
+          <scope>test</scope>
+        </dependency>
+        <dependency>
+          <groupId>org.springframework.boot</groupId>
+          <artifactId>spring-boot-restclient</artifactId>
           <scope>test</scope>
         </dependency>
         <dependency>

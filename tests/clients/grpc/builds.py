@@ -99,7 +99,7 @@ def java():
         "javac",
         *("-J" + option for option in QUICK_JVM),
         "--release",
-        "17",
+        "25",
         "-Xlint:all,-classfile,-path",
         "-Werror",
         "-cp",

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Builds the reference's pom.xml, properties and classes as a project outside the clone, runs it, and counts the money.
 
-It runs on MySQL through the proxy. LONG=1 adds PostgreSQL under capture, and BOOT=4 follows its note for Boot 4.
+It runs on MySQL through the proxy. LONG=1 adds PostgreSQL under capture, and BOOT=3 follows its note for Boot 3.
 """
 
 import os
@@ -60,12 +60,11 @@ def build(project: Path, scheme: str) -> None:
     pom = blocks("xml")
     if scheme == "postgresql":
         pom = pom.replace("com.mysql", "org.postgresql").replace("mysql-connector-j", "postgresql")
-    if os.environ.get("BOOT") == "4":
-        version = re.findall("<boot.version>(.*)<", Path(__file__).with_name("pom.xml").read_text(encoding="utf-8"))[-1]
+    if os.environ.get("BOOT") == "3":
+        versions = Path(__file__).with_name("pom.xml").read_text(encoding="utf-8")
+        version = re.findall(r"<boot.version>(3\..*)<", versions)[0]
         pom = re.sub(r"(starter-parent</artifactId><version>)[^<]*", rf"\g<1>{version}", pom)
-        pom = re.sub(
-            r".*starter-web<.*\n", lambda line: line[0] + line[0].replace("starter-web", "starter-restclient"), pom
-        )
+        pom = re.sub(r".*starter-restclient<.*\n", "", pom).replace("starter-webmvc", "starter-web")
     (project / "pom.xml").write_text(pom, encoding="utf-8")
     (project / "src/main/java/bank").mkdir(parents=True)
     (project / "src/main/java/bank/Bank.java").write_text(HEAD + MAIN + blocks("java"), encoding="utf-8")

@@ -7,9 +7,9 @@
   <version>1</version>
 
   <properties>
-    <boot.version>3.5.16</boot.version>
-    <cloud.version>2025.0.0</cloud.version>
-    <eclipselink.version>4.0.9</eclipselink.version>
+    <boot.version>4.2.1</boot.version>
+    <cloud.version>2026.0.1</cloud.version>
+    <eclipselink.version>5.0.2</eclipselink.version>
   </properties>
 
   <dependencyManagement>
@@ -41,20 +41,26 @@
     <dependency><groupId>io.opentelemetry</groupId><artifactId>opentelemetry-api</artifactId></dependency>
     <dependency><groupId>com.h2database</groupId><artifactId>h2</artifactId></dependency>
     <dependency><groupId>org.springframework.data</groupId><artifactId>spring-data-jdbc</artifactId></dependency>
-    <dependency><groupId>com.baomidou</groupId><artifactId>mybatis-plus-core</artifactId><version>3.5.18</version></dependency>
+    <dependency><groupId>com.baomidou</groupId><artifactId>mybatis-plus-core</artifactId><version>3.5.19</version></dependency>
+    <!-- MyBatis-Plus does not link with 3.6. -->
     <dependency><groupId>org.mybatis</groupId><artifactId>mybatis</artifactId><version>3.5.19</version></dependency>
     <dependency><groupId>org.eclipse.persistence</groupId><artifactId>org.eclipse.persistence.jpa</artifactId><version>${eclipselink.version}</version></dependency>
   </dependencies>
 
   <build>
     <plugins>
-      <plugin><artifactId>maven-dependency-plugin</artifactId><version>3.8.1</version></plugin>
+      <plugin><artifactId>maven-dependency-plugin</artifactId><version>3.11.0</version></plugin>
     </plugins>
   </build>
 
   <profiles>
     <profile>
       <id>boot3</id>
+      <properties>
+        <boot.version>3.5.16</boot.version>
+        <cloud.version>2025.0.0</cloud.version>
+        <eclipselink.version>4.0.9</eclipselink.version>
+      </properties>
     </profile>
     <profile>
       <id>newest</id>
@@ -75,11 +81,6 @@
     </profile>
     <profile>
       <id>boot4</id>
-      <properties>
-        <boot.version>4.2.0</boot.version>
-        <cloud.version>2026.0.0</cloud.version>
-        <eclipselink.version>5.0.1</eclipselink.version>
-      </properties>
       <dependencies>
         <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-restclient</artifactId></dependency>
         <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-flyway</artifactId></dependency>

@@ -3,7 +3,7 @@
 
 usage: run.py BUILD_DIR [PART OF A CASE'S NAME …]
 
-LONG=1 adds Kotlin, ShardingSphere and treaty.enabled. BOOT=4 selects Spring Boot 4.
+LONG=1 adds Kotlin, ShardingSphere and treaty.enabled. BOOT=3 selects Spring Boot 3.
 """
 
 import json
@@ -52,7 +52,7 @@ def build_starter(project: Path) -> None:
 
 def build_bank(project: Path) -> str:
     """Returns the class path."""
-    profiles = "boot" + os.environ.get("BOOT", "3") + (",long" if LONG else "")
+    profiles = "boot" + os.environ.get("BOOT", "4") + (",long" if LONG else "")
     classes = project / "target/classes"
     classes.mkdir(parents=True)
     for jar in project.glob("treaty/*[0-9].jar"):  # Kotlin's compiler sees only this folder and the pom's libraries

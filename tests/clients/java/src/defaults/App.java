@@ -22,6 +22,7 @@ import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Primary;
 import org.springframework.core.task.TaskDecorator;
+import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
 import org.springframework.scheduling.annotation.AsyncConfigurer;
 import org.springframework.scheduling.annotation.EnableAsync;
@@ -51,6 +52,7 @@ import treaty.spring.TreatyRoutes;
 @EnableFeignClients
 public class App {
     static final String URL = "http://127.0.0.1:" + System.getenv("PORT");
+    private static final String DIALECT = "spring.jpa.database-platform";
     /** Starts the ids of this run's rows. */
     static final String RUN = UUID.randomUUID().toString().substring(0, 8);
     static final ThreadLocal<String> TENANT = new ThreadLocal<>();
@@ -90,6 +92,10 @@ public class App {
                     Map.entry("spring.flyway.table", "flyway_" + RUN), Map.entry("spring.flyway.placeholders.run", RUN),
                     Map.entry("spring.flyway.baseline-on-migrate", "true"),
                     Map.entry("spring.flyway.baseline-version", "0")));
+            if (new JdbcTemplate(given).queryForObject("SELECT version()", String.class).contains("MariaDB")) {
+                // Hibernate does not recognize MariaDB behind MySQL's driver, and MariaDB has no FOR UPDATE OF.
+                System.setProperty(DIALECT, "org.hibernate.dialect.MariaDBDialect");
+            }
         }
         List<String> failed;
         HikariDataSource pool;
@@ -99,6 +105,7 @@ public class App {
             failed = new Checks(context, oracle).runAll();
         }
         System.out.println((pool.isClosed() ? "ok" : "FAILED") + " shutdown closes the pool");
+        System.clearProperty(DIALECT); // some slices run on H2
         System.setProperty("spring.flyway.enabled", "false");
         Slices.runAll(urlVariable.startsWith("MYSQL"));
         System.exit(failed.isEmpty() && pool.isClosed() ? 0 : 1);

@@ -470,14 +470,13 @@ final class Checks {
         rows();
     }
 
-    /** With spring.threads.virtual.enabled, which needs Java 21, the other checks' requests and tasks use them too. */
+    /** With spring.threads.virtual.enabled, the other checks' requests and tasks use them too. */
     public void aNewThreadOfTheConfiguredKindIsRefusedUnlessItsExecutorIsWrapped() throws Exception {
         boolean virtual = context.getEnvironment().getProperty("spring.threads.virtual.enabled", Boolean.class, false);
-        var threads = (ExecutorService) Executors.class
-                .getMethod(virtual ? "newVirtualThreadPerTaskExecutor" : "newCachedThreadPool").invoke(null);
-        refusedUnlessWrapped(threads);
-        threads.shutdown();
-        visit(() -> same(Thread.currentThread().toString().startsWith("VirtualThread"), virtual));
+        try (ExecutorService threads = virtual ? Executors.newVirtualThreadPerTaskExecutor() : Executors.newCachedThreadPool()) {
+            refusedUnlessWrapped(threads);
+        }
+        visit(() -> same(Thread.currentThread().isVirtual(), virtual));
     }
 
     private void refusedUnlessWrapped(Executor executor) throws Exception {

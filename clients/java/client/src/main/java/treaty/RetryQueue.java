@@ -88,7 +88,7 @@ final class RetryQueue {
     private Failure fail(String xid, TreatyException error, double seconds) {
         on = false;
         if (error instanceof RolledBackException && hasTimedOut(xid)) {
-            String row = rows.get(rows.size() - 1);
+            String row = rows.getLast();
             return new Failure(new RolledBackException(String.format(Locale.ROOT, "retry gave up, because %s timed out"
                     + " after %.1f s in the queue for the row %s; raise the transaction's timeout,"
                     + " unless `treaty lock blockers` shows a stuck holder", xid, seconds,

@@ -38,11 +38,8 @@ public final class TreatyServerInterceptor implements ServerInterceptor {
     private static final Duration HOLD_TIME = Duration.ofSeconds(10);
     private static final int WARNINGS_MAX = 100;
     /** The thread that closes a call cannot wait, because the open local transaction may be its own. */
-    private static final Executor HOLDERS = Executors.newCachedThreadPool(task -> {
-        var thread = new Thread(task, "treaty-grpc-hold");
-        thread.setDaemon(true);
-        return thread;
-    });
+    private static final Executor HOLDERS =
+            Executors.newThreadPerTaskExecutor(Thread.ofVirtual().name("treaty-grpc-hold").factory());
 
     private final List<String> required;
     private final List<String> optional;

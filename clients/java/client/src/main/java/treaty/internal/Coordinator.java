@@ -48,11 +48,8 @@ public final class Coordinator {
     private final Duration retryTime;
     private final Options options;
     private final Connections connections;
-    private final ExecutorService reports = Executors.newCachedThreadPool(task -> {
-        var thread = new Thread(task, "treaty-report");
-        thread.setDaemon(true);
-        return thread;
-    });
+    private final ExecutorService reports =
+            Executors.newThreadPerTaskExecutor(Thread.ofVirtual().name("treaty-report").factory());
     private volatile String answeredLast;
 
     /** The client's options that its transports need. The application may be null. */

@@ -75,7 +75,6 @@ public final class Scope {
     private volatile Context owner;
     private volatile boolean rollbackOnly;
 
-    // Not a monitor, which would pin a waiting virtual thread.
     private final ReentrantLock lock = new ReentrantLock();
     private final Condition progress = lock.newCondition();
     private final Set<Work> pending = new LinkedHashSet<>();

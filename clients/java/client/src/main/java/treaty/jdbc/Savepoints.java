@@ -65,6 +65,6 @@ final class Savepoints {
 
     /** Returns what takes an aborted transaction back to where it has already fallen, or null if that is unknown. */
     String rewind() {
-        return unknown ? null : names.isEmpty() ? "ROLLBACK AND CHAIN" : "ROLLBACK TO " + names.get(names.size() - 1);
+        return unknown ? null : names.isEmpty() ? "ROLLBACK AND CHAIN" : "ROLLBACK TO " + names.getLast();
     }
 }

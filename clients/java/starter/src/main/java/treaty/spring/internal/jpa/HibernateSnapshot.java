@@ -93,6 +93,7 @@ public final class HibernateSnapshot {
         collections.forEach(CollectionSnapshot::refill);
     }
 
+    @SuppressWarnings("removal") // Hibernate 6, in Spring Boot 3, has no findMultiple()
     private void compareWithDatabase() {
         Map<Object, List<CollectionSnapshot>> owned = new IdentityHashMap<>();
         collections.forEach(each -> owned.computeIfAbsent(each.owner(), owner -> new ArrayList<>()).add(each));

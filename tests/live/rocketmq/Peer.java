@@ -8,8 +8,8 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.Executors;
 
-import com.alibaba.fastjson.JSON;
-import com.alibaba.fastjson.serializer.SerializerFeature;
+import com.alibaba.fastjson2.JSON;
+import com.alibaba.fastjson2.JSONWriter.Feature;
 import io.netty.channel.ChannelHandlerContext;
 import org.apache.rocketmq.acl.common.AclClientRPCHook;
 import org.apache.rocketmq.acl.common.SessionCredentials;
@@ -55,8 +55,7 @@ public class Peer implements NettyRequestProcessor {
         RemotingCommand response = RemotingCommand.createResponseCommand(ResponseCode.SUCCESS, null);
         // Both encodings of real name servers: that before 4.9.4, and today's.
         response.setBody(request.getExtFields().get("topic").equals("forms") ? route.encode()
-            : route.encode(SerializerFeature.BrowserCompatible, SerializerFeature.QuoteFieldNames,
-                SerializerFeature.SkipTransientField, SerializerFeature.MapSortField));
+            : route.encode(Feature.BrowserCompatible, Feature.SortMapEntriesByKeys));
         return response;
     }
 
@@ -98,7 +97,7 @@ public class Peer implements NettyRequestProcessor {
         BufferedReader in = new BufferedReader(new InputStreamReader(System.in));
         try {
             for (String topic; (topic = in.readLine()) != null;)
-                System.out.println(JSON.toJSONString(read(consumer, topic), SerializerFeature.BrowserCompatible));
+                System.out.println(JSON.toJSONString(read(consumer, topic), Feature.EscapeNoneAscii));
         } catch (Exception e) {
             e.printStackTrace();
         }

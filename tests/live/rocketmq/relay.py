@@ -21,12 +21,12 @@ until = partial(until, seconds=300)  # Java starts slowly
 BUILD, JARS = (Path(argument).resolve() for argument in sys.argv[1:3])
 NAME_SERVER, BROKER, QUEUES = 9876, 10911, 7
 ACCESS_KEY, SECRET_KEY = "treaty-test", "not-a-real-secret"
+AUTH = "org.apache.rocketmq.auth"
 JAVA = [
     "java",
     "-Xmx384m",
     "-XX:TieredStopAtLevel=1",
     "-XX:+UseSerialGC",
-    "-Dfile.encoding=UTF-8",
     "-cp",
     f"{JARS}/*",
     *(
@@ -77,7 +77,11 @@ class World:
                     "brokerIP2=127.0.0.1",
                     f"listenPort={BROKER}",
                     f"storePathRootDir={self.dir}/store",
-                    "aclEnable=true",
+                    "authenticationEnabled=true",
+                    f"authenticationMetadataProvider={AUTH}.authentication.provider.LocalAuthenticationMetadataProvider",
+                    "authorizationEnabled=true",
+                    f"authorizationMetadataProvider={AUTH}.authorization.provider.LocalAuthorizationMetadataProvider",
+                    "initAuthenticationUser=" + json.dumps({"username": ACCESS_KEY, "password": SECRET_KEY}),
                     "autoCreateTopicEnable=false",
                     "flushDiskType=SYNC_FLUSH",
                     "maxMessageSize=200000",
@@ -88,11 +92,6 @@ class World:
                     "mappedFileSizeConsumeQueue=200000",
                 ]
             ),
-        )
-        self.write(
-            "conf/plain_acl.yml",
-            f"accounts:\n- accessKey: {ACCESS_KEY}\n  secretKey: {SECRET_KEY}\n"
-            "  defaultTopicPerm: PUB|SUB\n  defaultGroupPerm: SUB\n",
         )
         self.write(
             "store/config/topics.json",

@@ -9,7 +9,7 @@
   <properties>
     <seata.group>org.apache.seata</seata.group>
     <seata.version>2.6.0</seata.version>
-    <slf4j.version>2.0.17</slf4j.version>
+    <slf4j.version>2.0.20</slf4j.version>
   </properties>
   <dependencies>
     <dependency>
@@ -20,7 +20,7 @@
     <dependency>
       <groupId>com.fasterxml.jackson.datatype</groupId>
       <artifactId>jackson-datatype-jsr310</artifactId>
-      <version>2.18.3</version>
+      <version>2.23.1</version>
     </dependency>
     <!-- The saga engine finds its services there. -->
     <dependency>
@@ -42,8 +42,9 @@
     <dependency>
       <groupId>org.postgresql</groupId>
       <artifactId>postgresql</artifactId>
-      <version>42.7.7</version>
+      <version>42.7.15</version>
     </dependency>
+    <!-- With 26.10, XA in client 1.8.0 fails on MariaDB. -->
     <dependency>
       <groupId>com.mysql</groupId>
       <artifactId>mysql-connector-j</artifactId>

@@ -58,7 +58,7 @@ class Store {
         }
         ledger.book(order.token(), order.buyer(), price);
         if (!order.deliverable()) {
-            throw new ResponseStatusException(HttpStatus.UNPROCESSABLE_ENTITY);
+            throw new ResponseStatusException(HttpStatus.UNPROCESSABLE_CONTENT);
         }
     }
 

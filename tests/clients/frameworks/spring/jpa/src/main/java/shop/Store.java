@@ -82,7 +82,7 @@ class Store {
                     throw new ResponseStatusException(HttpStatus.PAYMENT_REQUIRED);
                 }).toBodilessEntity();
         if (!order.deliverable()) {
-            throw new ResponseStatusException(HttpStatus.UNPROCESSABLE_ENTITY);
+            throw new ResponseStatusException(HttpStatus.UNPROCESSABLE_CONTENT);
         }
     }
 

@@ -21,7 +21,8 @@ until = partial(until, seconds=300)  # Java starts slowly
 BUILD, JARS = (Path(argument).resolve() for argument in sys.argv[1:3])
 NAME_SERVER, BROKER, QUEUES = 9876, 10911, 7
 ACCESS_KEY, SECRET_KEY = "treaty-test", "not-a-real-secret"
-AUTH = "org.apache.rocketmq.auth"
+AUTHENTICATION = "org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider"
+AUTHORIZATION = "org.apache.rocketmq.auth.authorization.provider.LocalAuthorizationMetadataProvider"
 JAVA = [
     "java",
     "-Xmx384m",
@@ -78,9 +79,9 @@ class World:
                     f"listenPort={BROKER}",
                     f"storePathRootDir={self.dir}/store",
                     "authenticationEnabled=true",
-                    f"authenticationMetadataProvider={AUTH}.authentication.provider.LocalAuthenticationMetadataProvider",
+                    "authenticationMetadataProvider=" + AUTHENTICATION,
                     "authorizationEnabled=true",
-                    f"authorizationMetadataProvider={AUTH}.authorization.provider.LocalAuthorizationMetadataProvider",
+                    "authorizationMetadataProvider=" + AUTHORIZATION,
                     "initAuthenticationUser=" + json.dumps({"username": ACCESS_KEY, "password": SECRET_KEY}),
                     "autoCreateTopicEnable=false",
                     "flushDiskType=SYNC_FLUSH",

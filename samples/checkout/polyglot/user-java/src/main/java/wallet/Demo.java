@@ -16,7 +16,7 @@ import treaty.Treaty;
 /** The setup, the audit and the breakpoints, which only the demo needs. */
 @RestController
 class Demo {
-    record Request(String user, long balance, String point, String token) { }
+    record Request(String user, Long balance, String point, String token) { }
 
     record Hold(String token, String xid) { }
 

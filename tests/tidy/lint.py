@@ -91,7 +91,7 @@ MYPY = [
 ]
 QUICK_JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 # classfile and path are about the libraries' jars.
-JAVAC = ["--release", "17", "-proc:none", "-Xlint:all,-classfile,-path", "-Xdoclint:all,-missing", "-Werror"]
+JAVAC = ["--release", "25", "-proc:none", "-Xlint:all,-classfile,-path", "-Xdoclint:all,-missing", "-Werror"]
 
 
 def language_of(root, path):
@@ -234,7 +234,7 @@ def lint_java(root, build, files):
                         "-d",
                         classes,
                         "-cp",
-                        f"{out}/boot3/jars/*:{jars}/*",
+                        f"{out}/boot4/jars/*:{jars}/*",
                         *sources,
                     ],
                     root,

@@ -161,6 +161,7 @@ void distance_start(struct distance *d)
 	socklen_t len = sizeof here;
 
 	d->listener = socket(AF_INET, SOCK_STREAM, 0);
+	REQUIRE(d->listener >= 0);
 	REQUIRE(bind(d->listener, (struct sockaddr *)&here, len) == 0);
 	REQUIRE(listen(d->listener, 128) == 0);
 	REQUIRE(getsockname(d->listener, (struct sockaddr *)&here, &len) == 0);

@@ -3,6 +3,7 @@
 #include "base/bytes.h"
 #include "rm-agent/at/image/image_read.h"
 #include "rm-agent/at/session/error_field.h"
+#include "rm-agent/at/session/scan_keys.h"
 #include "rm-agent/at/session/wait.h"
 #include "rm-agent/at/text/splits.h"
 
@@ -148,6 +149,32 @@ static int check_rows_decided(struct work *w, const struct image *rows,
 	return at_undo_is_older(c->undo_age_us, began_us) ? OK : E_AGAIN;
 }
 
+/* No other session sees the duplicate. So it is the local transaction's own, unless a rollback has
+ * just removed it. */
+static int check_table_decided(struct work *w, uint64_t began_us,
+			       struct agent_conflict *c)
+{
+	struct treaty_at *at = w->at;
+	const struct table *t = w->target->table;
+	struct lock_keys k = { 0 };
+	int rc = local_lock_keys(at, w->arena, &k);
+
+	if (rc == OK)
+		rc = w->target->cat.partitioned
+			     ? scan_keys_add_server(&k)
+			     : scan_keys_add_table(&k, t->schema, t->name);
+	if (rc == OK)
+		rc = local_keep_keys(at, &k);
+	lock_keys_fini(&k);
+	if (rc != OK)
+		return at_no_memory(at);
+	rc = at->link.lock_check(at->link.ctx, w->tx, k.resource,
+				 at->local.keys, 1, 1, at->opt.lock_wait_ms, c);
+	if (rc != OK)
+		return at_fail_conflict(at, rc, c);
+	return at_undo_is_older(c->undo_age_us, began_us) ? OK : E_AGAIN;
+}
+
 static int await_all_holders(struct work *w, struct agent_conflict *c)
 {
 	struct treaty_at *at = w->at;
@@ -181,7 +208,9 @@ int duplicate_check(struct work *w, uint64_t began_us,
 	if (rows.n_rows > 0)
 		rc = check_rows_decided(w, &rows, began_us, conflict);
 	else
-		rc = may_duplicate_own_row(w) ? OK : E_AGAIN;
+		rc = may_duplicate_own_row(w)
+			     ? check_table_decided(w, began_us, conflict)
+			     : E_AGAIN;
 	return rc != E_AGAIN
 		       ? rc
 		       : at_fail(at, rc,

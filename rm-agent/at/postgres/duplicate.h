@@ -7,7 +7,8 @@
  * The error names the index and the values. The application's transaction has failed, so a
  * connection of phase two finds their row, and its key is checked as a plain read's would be
  * (read/wait_keys.h). If the error shows no values, as under row-level security, the write waits
- * for all holders of a lock in the database.
+ * for all holders of a lock in the database. If the row is gone, but may have been the local
+ * transaction's own, the write waits for the holders of the table, and fails after a rollback there.
  */
 
 #include "rm-agent/at/image/work.h"

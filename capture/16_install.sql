@@ -223,7 +223,7 @@ BEGIN
     treaty_at.find_fitting, treaty_at.await_found, treaty_at.check_read_time, treaty_at.await_whole,
     treaty_at.kept_branches, treaty_at.split_holder, treaty_at.may_be_half_done, treaty_at.half_done,
     treaty_at.half_done_anywhere, treaty_at.refuse_half_done, treaty_at.after_read_or_repeat,
-    treaty_at.has_no_effect, treaty_at.renew_since,
+    treaty_at.has_no_effect, treaty_at.await_undo, treaty_at.renew_since,
     treaty_at.after_error, treaty_at.fail_again, treaty_at.snapshot_at, treaty_at.sources_of,
     treaty_at.failed_routine_tables, treaty_at.add_to_error,
     treaty_at.may_have_changed, treaty_at.await_source, treaty_at.await_failed_uses, treaty_at.await_failed_plan,

@@ -288,16 +288,29 @@ BEGIN
                     JOIN pg_proc ON proname = n.name WHERE provolatile = 'v');
 END $$;
 
+-- Gives a rollback that is under way a second to end, unless this session is in its way.
+CREATE OR REPLACE FUNCTION treaty_at.await_undo(holder text) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+DECLARE
+  deadline timestamptz := clock_timestamp() + interval '1s';
+BEGIN
+  WHILE clock_timestamp() < deadline AND (SELECT holder_rolls_back AND NOT blocks_holder AND NOT blocks_other
+                                          FROM treaty_at.reasons_to_give_way(holder, any_session => false)) LOOP
+    PERFORM pg_sleep(0.002);
+  END LOOP;
+END $$;
+
 -- after_read() for a client that can drop the rows and take the steps again, which it must after true.
 CREATE OR REPLACE FUNCTION treaty_at.after_read_or_repeat() RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
   entries jsonb := nullif(pg_catalog.current_setting('treaty.plans', true), '');
   hint text;
+  detail text;
 BEGIN
   PERFORM treaty_at.after_read();
   RETURN false;
 EXCEPTION WHEN serialization_failure THEN
-  GET STACKED DIAGNOSTICS hint = PG_EXCEPTION_HINT;
+  GET STACKED DIAGNOSTICS hint = PG_EXCEPTION_HINT, detail = PG_EXCEPTION_DETAIL;
   IF (hint = treaty_at.retry_hint() AND pg_catalog.jsonb_array_length(entries) = 1
       AND coalesce(pg_catalog.current_setting('treaty.uses', true), '') = ''
       AND treaty_at.has_no_effect(CASE WHEN entries -> 0 ? 'arguments'
@@ -305,6 +318,7 @@ EXCEPTION WHEN serialization_failure THEN
         ELSE nullif(entries #> '{0,plan}', 'null') END)) IS NOT TRUE THEN
     RAISE;
   END IF;
+  PERFORM treaty_at.await_undo(substring(detail, '^Holder: (.*)')); -- or the next probe would fail for it
   PERFORM pg_catalog.set_config('treaty.plans', '', true), pg_catalog.set_config('treaty.seen', '', true);
   RETURN true;
 END $$;

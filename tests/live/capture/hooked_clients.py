@@ -218,6 +218,7 @@ def test_a_plain_read_is_repeated_without_the_hook(w: Any) -> None:
 def race(s: Setup, write: str, attempt: Any, decision: str) -> Any:
     """The answer to an attempt that meets a holder's write before its local commit."""
     s.db.root.sql("DELETE FROM card WHERE id < 3; INSERT INTO card VALUES (1, 1, 1, 1), (2, 2, 2, 2)")
+    s.db.root.sql("DELETE FROM treaty_at.former")  # the previous race's rollback may be less than 100 ms old
     with closing(s.db.joined(holder := s.w.begin())) as rival:
         run(rival, "BEGIN", write)
         running = threads.submit(attempt)

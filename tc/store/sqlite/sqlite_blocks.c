@@ -165,7 +165,7 @@ static bool merge(struct buf *out, struct bytes old,
 /* The block is borrowed until the statement is reset. SQLITE_DONE: there is none. */
 static int read_block(struct store_sqlite *s, struct row *block)
 {
-	sqlite3_stmt *st = s->statements[SQL_BLOCK + block->table];
+	sqlite3_stmt *st = s->statements[SQL_BLOCK + (int)block->table];
 	int rc;
 
 	if ((int64_t)block->id > s->top[block->table])
@@ -192,7 +192,7 @@ static int change_block(struct store_sqlite *s, enum row_table table,
 	if ((there || rc == SQLITE_DONE) &&
 	    !merge(&s->block, block.body, changes, n_changes, &n))
 		rc = SQLITE_CORRUPT;
-	(void)sqlite3_reset(s->statements[SQL_BLOCK + table]);
+	(void)sqlite3_reset(s->statements[SQL_BLOCK + (int)table]);
 	if (rc != SQLITE_ROW && rc != SQLITE_DONE)
 		return rc;
 	block.status = n;

@@ -136,7 +136,7 @@ struct row sqlite_column_row(sqlite3_stmt *st, enum row_table table)
 static int old_checksum(struct store_sqlite *s, const struct row *row,
 			uint64_t *sum)
 {
-	sqlite3_stmt *st = s->statements[SQL_CHECKSUM + row->table];
+	sqlite3_stmt *st = s->statements[SQL_CHECKSUM + (int)row->table];
 	int rc;
 
 	*sum = 0;
@@ -152,7 +152,7 @@ static int old_checksum(struct store_sqlite *s, const struct row *row,
 int sqlite_put_row(struct store_sqlite *s, const struct row *row,
 		   uint64_t changed_ms, struct bytes heads)
 {
-	sqlite3_stmt *st = s->statements[SQL_PUT + row->table];
+	sqlite3_stmt *st = s->statements[SQL_PUT + (int)row->table];
 	uint64_t sum = row_checksum(row), old;
 	int rc = old_checksum(s, row, &old);
 
@@ -179,7 +179,7 @@ int sqlite_put_row(struct store_sqlite *s, const struct row *row,
 
 int sqlite_delete_row(struct store_sqlite *s, const struct row *row)
 {
-	sqlite3_stmt *st = s->statements[SQL_DELETE + row->table];
+	sqlite3_stmt *st = s->statements[SQL_DELETE + (int)row->table];
 	uint64_t old;
 	int rc;
 

@@ -202,8 +202,8 @@ def large_messages_pass_and_stream():
         c.run("COMMIT")
         same("rows beyond message_max", [len(r[0]) for r in rows], [PAYLOAD_MAX - 4, PAYLOAD_MAX - 3])
         with open(f"/proc/{small.process.pid}/status", encoding="ascii") as status:
-            peak_kb = next(int(line.split()[1]) for line in status if line.startswith("VmHWM"))
-        check("they were not buffered", peak_kb - small.resident_kb() < 12000, peak_kb)
+            peak_kb, libraries_kb = (int(line.split()[1]) for line in status if line.startswith(("VmHWM", "RssFile")))
+        check("they were not buffered", peak_kb - libraries_kb < 8000, (peak_kb, libraries_kb))
         long_result = "SELECT REPEAT('x', 600000) FROM t WHERE id < 4"
         for start in "SELECT 1", "BEGIN":
             c.run(start)

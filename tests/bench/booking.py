@@ -73,7 +73,8 @@ class Site:
             port = free_port() if has_proxies else server.port
             if has_proxies:
                 flags = f"--listen=mysql://127.0.0.1:{port}", "--database", database, "--coordinator", self.tc.address
-                proxy = Process([build / "bin/treaty-proxy", "--application=booking", *flags], f"{folder}/{name}.log")
+                command = [build / "bin/treaty", "proxy", "--application=booking", *flags]
+                proxy = Process(command, f"{folder}/{name}.log")
                 stack.callback(proxy.start().kill)
                 proxy.says("proxy ready")
                 self.daemon_pids.append(proxy.process.pid)

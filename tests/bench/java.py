@@ -189,7 +189,7 @@ class Bench:
                     argv = [treaty, "agent"]
                 else:
                     listens = f"--listen=mysql://127.0.0.1:{(port := free_port())}"
-                    argv = [programs / "treaty-proxy", "--application=shop", listens]
+                    argv = [programs / "treaty", "proxy", "--application=shop", listens]
                 argv += ["--database", url, "--coordinator", self.tc.address]
                 daemon = Process(argv, f"{self.folder}/{database}_{name}_{side}.log").start()
                 self.stack.callback(daemon.kill)

@@ -626,9 +626,17 @@ def a_replay_is_found_by_what_lists_show() -> None:
     xid, letters = dead_message('Parcel "B" 77123')
     w.api(f"dead-letters/{xid}/{letters[0]}/replay", {"reason": "fixed"})
     digits = xid.split(":")[-1][-8:]
-    for typed in xid, f" {digits} ", "…" + digits, ' parcel "b" 77123', "77123":
-        found_ones = [(e["action"], e["xid"], e["business_key"]) for e in audited(xid=typed)]
-        same(typed, found_ones, [("replay", xid, 'Parcel "B" 77123')])
+    replay = ("replay", xid, 'Parcel "B" 77123')
+
+    def entries(**query: str) -> list[tuple[str, str | None, str | None]]:
+        return [(e["action"], e["xid"], e["business_key"]) for e in audited(**query)]
+
+    for typed in xid, ' parcel "b" 77123', "77123":
+        same(typed, entries(xid=typed), [replay])
+    # Each start of treatyd begins on a round million, so the digits can also end an earlier start's xid.
+    earlier = [e for e in entries() if e[1] and e[1] != xid and e[1].endswith(digits)]
+    for typed in f" {digits} ", "…" + digits:
+        same(typed, entries(xid=typed), [*earlier, replay])
     same("a part of a word", audited(xid="arcel"), [])
     same("by action", audited(action="Replay")[-1]["xid"], xid)
     w.good("tx", "delete", xid, "-r", "test", "--yes")

@@ -1,6 +1,7 @@
 """The cache of compiled probes, and the numbering of marks, without a server."""
 
 from collections.abc import Callable
+from contextlib import nullcontext
 from typing import Any, cast
 
 import pytest
@@ -31,7 +32,7 @@ class Server:
 
     def use(self, text: str = "TABLE t", values: Any = None) -> str:
         self.calls.clear()
-        run(probes.is_clear(cast(Link, self), self, Query(None, text, [values]), values))
+        run(probes.is_clear(cast(Link, self), self, Query(None, text, [values]), values, nullcontext))
         return " ".join(self.calls)
 
 

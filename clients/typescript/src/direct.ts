@@ -409,11 +409,7 @@ export class DirectSession {
 		lock: number,
 		isExplicit = false,
 	): Promise<{ tag: string | undefined; wait?: Wait | undefined }> {
-		const probeAgain = async () => {
-			const scans = scansOf(sql);
-			if (scans === 'plan' || scans === 'code') await this.#probe(sql, scans, call);
-		};
-		const send = (wait?: Wait) => this.#awaitingCauses(xid!, scope, () => call.send(wait), probeAgain);
+		const send = (wait?: Wait) => this.#awaitingCauses(xid!, scope, () => call.send(wait), { sql, call });
 		if (this.#hooked) {
 			const holds = lock !== Lock.NONE || undefined; // the server may wait for a locked row after it has sent it
 			return { tag: await send(holds), wait: holds };
@@ -450,12 +446,12 @@ export class DirectSession {
 		return { tag: await send(wait), wait };
 	}
 
-	/** Sends a statement. Its error waits for the undecided changes that may have caused it. */
+	/** Sends a statement, or the seal. Its error waits for the undecided changes that may have caused it. */
 	async #awaitingCauses<T>(
 		xid: string,
 		scope: Scope | undefined,
 		send: () => Promise<T>,
-		probe?: () => Promise<void>,
+		statement?: { sql: string; call: Call },
 	): Promise<T> {
 		const sent = performance.now();
 		try {
@@ -471,9 +467,16 @@ export class DirectSession {
 			try {
 				await this.wire.query(rewind);
 				await this.#join(xid, scope);
-				const report = JSON.stringify({ ...fields, age_ms: performance.now() - sent });
+				// In postgres.js 3, only the bound text has the names that a helper inserts.
+				const text = statement && (statement.call.bound(statement.sql)?.text ?? statement.sql);
+				const report = JSON.stringify({
+					...fields,
+					statement: text?.toWellFormed().replaceAll('\0', ' '), // jsonb has no lone surrogate and no NUL
+					age_ms: performance.now() - sent,
+				});
 				await this.wire.query('SELECT treaty_at.after_error($1)', [report]);
-				await probe?.();
+				const scans = statement && scansOf(statement.sql);
+				if (statement && (scans === 'plan' || scans === 'code')) await this.#probe(statement.sql, scans, statement.call);
 				await this.wire.query('SELECT treaty_at.fail_again()');
 			} catch (failure) {
 				if (this.wire.status === 'failed') local.doomed = doomed;

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 )
@@ -72,6 +73,11 @@ func (d *Direct) errorsWait() bool {
 	return d.local.joined && d.probes == "on" && d.target.version.Load() >= rereadVersion
 }
 
+// joinDistinct returns a call's queries as one text for jsonb, which has no NUL. A line break ends each one's last comment.
+func joinDistinct(queries []string) string {
+	return strings.ReplaceAll(strings.Join(slices.Compact(slices.Sorted(slices.Values(queries))), "\n;"), "\x00", " ")
+}
+
 // awaitCauses takes the result of a statement, or with a nil st of the seal, and returns the application's.
 // If the error stands, the local transaction is aborted as before.
 func (d *Direct) awaitCauses(ctx context.Context, conn Conn, st *Statement, sent time.Time, cause error) error {
@@ -83,7 +89,7 @@ func (d *Direct) awaitCauses(ctx context.Context, conn Conn, st *Statement, sent
 	l.refusal = errors.New("treaty: the wait after an SQL error was interrupted, so the local transaction cannot commit")
 	err := d.join(ctx, conn, l.savepoints.rewind()+"; ", l.scope)
 	if err == nil {
-		fields, _ := json.Marshal(map[string]any{ // of pgx and lib/pq
+		fields := map[string]any{ // of pgx and lib/pq
 			"state":      SQLState(cause),
 			"schema":     pgField(cause, "SchemaName") + pgField(cause, "Schema"),
 			"table":      pgField(cause, "TableName") + pgField(cause, "Table"),
@@ -91,10 +97,15 @@ func (d *Direct) awaitCauses(ctx context.Context, conn Conn, st *Statement, sent
 			"detail":     pgField(cause, "Detail"),
 			"context":    pgField(cause, "Where"),
 			"age_ms":     time.Since(sent).Seconds() * 1000,
-		})
-		_, err = conn.Query(ctx, "SELECT treaty_at.after_error($1)::text", string(fields))
+		}
+		if st != nil {
+			fields["statement"] = joinDistinct(st.queries)
+		}
+		report, _ := json.Marshal(fields)
+		_, err = conn.Query(ctx, "SELECT treaty_at.after_error($1)::text", string(report))
 	}
-	if err == nil && st != nil && (st.Scans == ScansPlan || st.Scans == ScansCode) {
+	// A batch scans tables, but its probe may have left the plans of all its statements.
+	if err == nil && st != nil && (st.Scans == ScansPlan || st.Scans == ScansCode || st.plans != nil) {
 		err = st.probePlans(conn)
 	}
 	if err == nil {

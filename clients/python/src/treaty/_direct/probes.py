@@ -2,7 +2,8 @@
 
 import json
 import re
-from collections.abc import Hashable, Mapping
+from collections.abc import Callable, Hashable, Mapping
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from functools import lru_cache
 from time import monotonic
@@ -34,8 +35,17 @@ def _entry(target: Hashable, text: str, declared: tuple[int, ...]) -> _Entry:
     return _Entry()
 
 
-async def is_clear(link: Link, target: Hashable, query: Query, values: Any) -> bool:
-    """True if a compiled probe has taken the place of EXPLAIN and before_read(). It may run a pipelined read."""
+async def is_clear(
+    link: Link,
+    target: Hashable,
+    query: Query,
+    values: Any,
+    awaiting_causes: Callable[[], AbstractAsyncContextManager[None]],
+) -> bool:
+    """True if a compiled probe has taken the place of EXPLAIN and before_read().
+
+    It may run a pipelined read, whose error waits in `awaiting_causes`.
+    """
     encoding = link.setting("client_encoding") or ""
     if not _UTF8.fullmatch(encoding) or link.setting("standard_conforming_strings") != "on":
         return False
@@ -68,7 +78,8 @@ async def is_clear(link: Link, target: Hashable, query: Query, values: Any) -> b
     except Exception:  # likewise
         return False
     if query.pipelined and probe[1]["plain"]:
-        verdict = await query.pipelined.send(probe[0], texts)
+        async with awaiting_causes():
+            verdict = await query.pipelined.send(probe[0], texts)
         query.pipelined.is_clear = verdict == "clear"
     else:
         verdict = await link.call("before_text", probe[0], texts, "text")

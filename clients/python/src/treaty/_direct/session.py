@@ -313,7 +313,7 @@ class Session:
         with _in_flight(binding, text):
             while True:
                 try:
-                    if pipeline and await self._run_pipelined(binding, text, pipeline):
+                    if pipeline and await self._run_pipelined(binding, sql, text, pipeline):
                         return cast(T, None)
                     if read := query.pipelined if query else None:
                         read.is_clear = False
@@ -361,14 +361,19 @@ class Session:
             raise self.link.error("40001" if reason == "deadlock" else "25000", verdict["message"]) from error
 
     @asynccontextmanager
-    async def _awaiting_causes(self, probe: Callable[[], Awaitable[object]] | None = None) -> AsyncIterator[None]:
-        """Surrounds a statement. Its error waits for the undecided changes that may have caused it."""
+    async def _awaiting_causes(
+        self, sql: str = "", text: Text | None = None, query: Query | None = None
+    ) -> AsyncIterator[None]:
+        """Surrounds a statement, or the seal. Its error waits for the undecided changes that may have caused it."""
         sent = time.monotonic()
         try:
             yield
         except Exception as error:
             await self.link.note_failure(error)
             if self._probes and self._target.version >= REREAD_VERSION and (fields := fields_of(error)):
+                if sql:
+                    fields["statement"] = sql.replace("\0", " ")  # jsonb has no NUL
+                probe = partial(self._before_read, sql, text, query, compiles=False) if text and text.scans else None
                 await self._await_causes(fields | {"age_ms": (time.monotonic() - sent) * 1000}, probe)
             raise
 
@@ -391,7 +396,7 @@ class Session:
             if replaces(failure):
                 raise
 
-    async def _run_pipelined(self, binding: Binding, text: Text, pipeline: Pipeline) -> bool:
+    async def _run_pipelined(self, binding: Binding, sql: str, text: Text, pipeline: Pipeline) -> bool:
         """One attempt at a write in autocommit, as capture/12_direct.sql shows. False if _step() must run it."""
         xid = binding.xid
         if not (xid and text.writes and not text.lock and self._needs_wrapper(text)):
@@ -401,7 +406,7 @@ class Session:
         local = self._local = _Local(is_wrapper=True, binding=binding, xid=xid, membership=_Membership.JOINED)
         self.savepoints.clear()
         try:
-            async with self._awaiting_causes():
+            async with self._awaiting_causes(sql):
                 local.registration = await pipeline(
                     ("BEGIN", self._join_sql(xid, binding, in_pipeline=True)),
                     ("SET CONSTRAINTS ALL IMMEDIATE", f"SELECT treaty_at.seal_wrapped('{xid}')"),
@@ -493,8 +498,7 @@ class Session:
                     is_probed = must_wait and (self._probes or lock) and text.scans
                     if is_probed and await self._before_read(sql, text, query):
                         waits.append("after_read()")
-                    probe = partial(self._before_read, sql, text, query, compiles=False) if text.scans else None
-                    async with self._awaiting_causes(probe):
+                    async with self._awaiting_causes(sql, text, query):
                         yield bool(text.lock if is_hooked else waits)
                         if joins and binding.xid:  # a pipeline reports the error only now
                             await link.flush()
@@ -598,12 +602,13 @@ class Session:
         if text.scans is Scans.CODE:
             return await self.link.test(f"treaty_at.before_read({_json_literal([{'Call': sql}])})")
         if query and text.scans is Scans.PLAN and isinstance(query.rows, Sequence) and len(query.rows) <= PLANS_MAX:
-            probe = self._probe if compiles else self.link.before_read
+            probe = partial(self._probe, sql, text) if compiles else self.link.before_read
             return any([await probe(query, values) for values in query.rows])
         return await self.link.test("treaty_at.before_read(NULL)")
 
-    async def _probe(self, query: Query, values: Any) -> bool:
-        if self._probes and await is_clear(self.link, self._target, query, values):
+    async def _probe(self, sql: str, text: Text, query: Query, values: Any) -> bool:
+        awaiting_causes = partial(self._awaiting_causes, sql, text, query)
+        if self._probes and await is_clear(self.link, self._target, query, values, awaiting_causes):
             return not (query.pipelined and query.pipelined.is_clear)
         return await self.link.before_read(query, values)
 

@@ -1,5 +1,7 @@
 package treaty.jdbc;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Savepoint;
@@ -197,7 +199,7 @@ final class DirectSession extends Session {
             if (probes || lock != Lock.NONE) {
                 lockWait = () -> null; // a further fetch needs no wait, but its conflict must be noted
             }
-            return awaitingCauses(call);
+            return awaitingCauses(text, call);
         }
         boolean waits = lock != Lock.NONE && context.scope().xid() != null;
         // Capture finds the locked rows, which it keeps locked, by the plan.
@@ -210,19 +212,19 @@ final class DirectSession extends Session {
             return null;
         };
         if (probed && text.nowait()) {
-            return withNowait(() -> callWithProbe(repeatable, false, call, wait));
+            return withNowait(() -> callWithProbe(text, repeatable, false, call, wait));
         } else if (probed) {
             boolean rereads = explicit && repeatable && !waits && !text.writes() && text.scans() == SqlText.Scans.PLAN
                     && hook.direct().getOrDefault(url, 0) >= REREAD_VERSION;
-            return callWithProbe(repeatable, rereads, call, wait);
+            return callWithProbe(text, repeatable, rereads, call, wait);
         }
-        Object result = awaitingCauses(call);
+        Object result = awaitingCauses(text, call);
         wait.call();
         return result;
     }
 
-    /** Runs a statement. Its error waits for the undecided changes that may have caused it. */
-    private Object awaitingCauses(Computation<Object, SQLException> call) throws SQLException {
+    /** Runs a statement, or with a null text the seal. Its error waits for the undecided changes that may have caused it. */
+    private Object awaitingCauses(SqlText text, Computation<Object, SQLException> call) throws SQLException {
         long sent = System.nanoTime();
         try {
             return call.call();
@@ -231,6 +233,9 @@ final class DirectSession extends Session {
             if (fields != null && !OTHER_CAUSE.matcher((String) fields.get("state")).lookingAt() && probes
                     && membership == Membership.JOINED && !postgres.isIdle()
                     && hook.direct().getOrDefault(url, 0) >= REREAD_VERSION) {
+                if (text != null) { // jsonb has no lone surrogate and no NUL
+                    fields.put("statement", new String(text.source().getBytes(UTF_8), UTF_8).replace('\0', ' '));
+                }
                 awaitCauses(fields, sent, call);
             }
             throw e;
@@ -276,11 +281,11 @@ final class DirectSession extends Session {
     }
 
     /** The wait for locked rows precedes after_read(), which forgets the rows that have changed meanwhile. */
-    private Object callWithProbe(boolean repeatable, boolean rereads, Computation<Object, SQLException> call,
-            Computation<Object, SQLException> waitForLockedRows) throws SQLException {
+    private Object callWithProbe(SqlText text, boolean repeatable, boolean rereads,
+            Computation<Object, SQLException> call, Computation<Object, SQLException> waitForLockedRows) throws SQLException {
         var probe = new ReadProbe(connection, postgres, url, probes ? hook.compiledProbes() : null, call);
         ReadProbe.Next next = probe.before(repeatable);
-        Object result = awaitingCauses(call);
+        Object result = awaitingCauses(text, call);
         if (next == ReadProbe.Next.AFTER_TEXT) {
             try {
                 if (probe.afterText()) {
@@ -292,7 +297,7 @@ final class DirectSession extends Session {
                 waitFailed = true;
                 throw e;
             }
-            result = awaitingCauses(call); // it closes the earlier rows
+            result = awaitingCauses(text, call); // it closes the earlier rows
         }
         waitForLockedRows.call();
         int left = rereads && probe.canReread() ? REREADS_MAX : 0;
@@ -301,7 +306,7 @@ final class DirectSession extends Session {
             if (next == null) {
                 return result;
             }
-            result = awaitingCauses(call);
+            result = awaitingCauses(text, call);
         }
         if (next == ReadProbe.Next.AFTER_READ) {
             waitAfter("after_read()");
@@ -432,7 +437,7 @@ final class DirectSession extends Session {
             join("", local.scope());
         }
         savepoints.clear(); // a deferred constraint's error ends them all
-        String branch = (String) awaitingCauses(() -> query("SELECT treaty_at.seal('" + xid + "')"));
+        String branch = (String) awaitingCauses(null, () -> query("SELECT treaty_at.seal('" + xid + "')"));
         if (branch != null && ONLY_LOCKS.matcher(branch).find()) {
             registerLocks(xid, branch);
         } else if (branch != null) {

@@ -129,9 +129,12 @@ final class ReadProbe {
         var values = new ArrayList<String>();
         for (Query query : call == null ? List.<Query>of() : call.queries()) {
             Scans scans = classify(query.sql()).scans();
-            if (scans == Scans.PLAN || scans == Scans.CODE) {
-                values.add(scans == Scans.PLAN ? planOf(query) : codeOf(query));
+            if (scans != Scans.NONE) {
+                values.add(scans == Scans.PLAN ? planOf(query) : scans == Scans.CODE ? codeOf(query) : null);
             }
+        }
+        if (values.contains(null)) { // a plan of only some statements would keep capture from using the batch's text
+            values.clear();
         }
         String steps = "SELECT treaty_at.before_read(?); ".repeat(values.size()) + "SELECT treaty_at.fail_again()";
         if (autosave) {

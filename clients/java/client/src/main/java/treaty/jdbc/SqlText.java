@@ -1,5 +1,6 @@
 package treaty.jdbc;
 
+import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Locale;
 import java.util.Set;
@@ -23,6 +24,7 @@ final class SqlText {
     private static final Pattern LOCKING_CLAUSE = Pattern.compile(
             "(?i)\\bFOR_(?:(KEY_)?SHARE|(?:NO_KEY_)?UPDATE)\\b".replace("_", "(?:\\s|--.*+|/\\*(?s:.*?)\\*/)++"));
 
+    private final List<String> texts;
     private final String savepoint;
     private Kind kind = Kind.PASSIVE;
     private boolean writes;
@@ -84,6 +86,7 @@ final class SqlText {
 
     /** `backslashes` says whether a backslash escapes in any string. */
     SqlText(List<String> texts, boolean postgres, boolean backslashes) {
+        this.texts = texts;
         int statements = 0;
         boolean isFirst = true;
         for (String text : texts) {
@@ -100,6 +103,11 @@ final class SqlText {
             kind = Kind.ESCAPE;
         }
         savepoint = postgres && kind.namesSavepoint() ? Savepoints.nameIn(String.join("\n;", texts)) : null;
+    }
+
+    /** Returns its distinct texts as one. A line break ends the last comment of each. */
+    String source() {
+        return String.join("\n;", new LinkedHashSet<>(texts));
     }
 
     /** The name that it sets, releases or rolls back to, as {@link Savepoints} has it. */

@@ -225,13 +225,14 @@ BEGIN
     treaty_at.half_done_anywhere, treaty_at.refuse_half_done, treaty_at.after_read_or_repeat,
     treaty_at.has_no_effect, treaty_at.await_undo, treaty_at.renew_since,
     treaty_at.after_error, treaty_at.fail_again, treaty_at.snapshot_at, treaty_at.sources_of,
-    treaty_at.failed_routine_tables, treaty_at.add_to_error,
+    treaty_at.failed_routine_tables, treaty_at.add_to_error, treaty_at.unplanned_tables,
+    treaty_at.refuse_hidden_cause, treaty_at.await_caught_error, treaty_at.lost_writes, treaty_at.await_lost_writes,
     treaty_at.may_have_changed, treaty_at.await_source, treaty_at.await_failed_uses, treaty_at.await_failed_plan,
     -- Routines. Their source is no secret in PostgreSQL.
     treaty_at.has_routines, treaty_at.may_have_uses, treaty_at.uses_of_plan, treaty_at.used_tables,
     treaty_at.routine_entry, treaty_at.note_uses, treaty_at.await_uses, treaty_at.settle_uses,
     treaty_at.settle_routines, treaty_at.refuse_caught_conflict, treaty_at.keep_advisory_locks,
-    treaty_at.note_multi, treaty_at.tables_to_await, treaty_at.may_lack_key,
+    treaty_at.note_multi, treaty_at.tables_to_await, treaty_at.may_lack_key, treaty_at.query_runner_pattern,
     -- The extension does only what the functions above let the caller do.
     treaty_at.native, treaty_at.is_native, treaty_at.load_native, treaty_at.native_problem,
     treaty_at.is_hooked, treaty_at.decide_for_hook, treaty_at.keep_for_hook, treaty_at.search_for_row,

@@ -274,4 +274,9 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off 
 BEGIN
   RETURN QUERY SELECT CASE WHEN (SELECT treaty_at.may_read_images(target)) THEN f.image END
   FROM treaty_at.former_since_seen(target) f WHERE treaty_at.branch_in(f.holder) IS NULL;
+  -- An error has taken the local transaction's own rows back, so any row may have been a partner. A constraint's
+  -- error names its row, and needs no join.
+  IF nullif(current_setting('treaty.error', true), '')::jsonb @> '{"table": null}' THEN
+    RETURN NEXT NULL;
+  END IF;
 END $$;

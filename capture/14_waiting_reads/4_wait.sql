@@ -143,9 +143,9 @@ BEGIN
       GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT,
         row_name = CONSTRAINT_NAME;
       IF entry ? 'routine' THEN
-        RAISE '%; a function or trigger reads %, so the statement waits for all of its undecided rows; the extension'
+        RAISE '%; a function or trigger % %, so the statement waits for all of its undecided rows; the extension'
           ' would narrow that, or if this statement may see them, SET LOCAL treaty.reads = ''undecided''', SQLERRM,
-          rel::regclass USING ERRCODE = SQLSTATE, DETAIL = detail, HINT = hint, CONSTRAINT = row_name;
+          entry ->> 'routine', rel::regclass USING ERRCODE = SQLSTATE, DETAIL = detail, HINT = hint, CONSTRAINT = row_name;
       END IF;
       widened := coalesce(treaty_at.widened_by(entry -> 'plan', rel),
         CASE WHEN entry ->> 'probe' IS NULL THEN 'a condition, such as a cast, has failed on an undecided row' END);

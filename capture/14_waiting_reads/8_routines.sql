@@ -9,10 +9,12 @@
 --   dynamic     its statements are unknown, and `dynamic_locks` if they may lock rows
 --   advisory    it may take an advisory lock, and `locks` of pg_locks if it can go on after that
 --   deferred    it may run at the commit
+--   catches     it writes, and has a handler; `writes T` then names each table that its statements can reach
 
--- False while no routine of the application's uses a table or an advisory lock. The planner inlines it, so
--- such a database pays nothing. notice_routines() replaces it.
-CREATE OR REPLACE FUNCTION treaty_at.has_routines() RETURNS boolean LANGUAGE sql STABLE AS 'SELECT false';
+-- False while no routine of the application's uses a table or an advisory lock, and the session can have no
+-- temporary one. The planner inlines it, so such a database pays nothing. notice_routines() replaces it.
+CREATE OR REPLACE FUNCTION treaty_at.has_routines() RETURNS boolean LANGUAGE sql STABLE AS
+  'SELECT pg_catalog.pg_my_temp_schema() <> 0';
 
 -- A name as people type it, perhaps with its schema.
 CREATE OR REPLACE FUNCTION treaty_at.typed_name_pattern() RETURNS text LANGUAGE sql IMMUTABLE AS $$
@@ -23,8 +25,18 @@ CREATE OR REPLACE FUNCTION treaty_at.call_pattern() RETURNS text LANGUAGE sql IM
   SELECT '(' || treaty_at.typed_name_pattern() || $re$)\s*[(]$re$
 $$;
 
+-- Its group is the table.
+CREATE OR REPLACE FUNCTION treaty_at.write_pattern() RETURNS text LANGUAGE sql IMMUTABLE AS $$
+  SELECT $re$\m(?:(?:insert|merge)\s+into|delete\s+from|update)\s+(?:only\s+)?($re$ || treaty_at.typed_name_pattern() || ')'
+$$;
+
 CREATE OR REPLACE FUNCTION treaty_at.locking_clause_pattern() RETURNS text LANGUAGE sql IMMUTABLE AS $$
   SELECT $re$\mfor\s+(?:no\s+key\s+|key\s+)?(?:update|share)\M$re$
+$$;
+
+-- The functions in C that come with the server, and that run a query from a string.
+CREATE OR REPLACE FUNCTION treaty_at.query_runner_pattern() RETURNS text LANGUAGE sql IMMUTABLE AS $$
+  SELECT $re$\m(?:crosstab[234]?|connectby|(?:query|table|schema|database)_to_xml\w*|ts_stat|ts_rewrite)\s*[(]$re$
 $$;
 
 -- The schema, or NULL, and the name of each match of the pattern's group. A number is no name.
@@ -48,7 +60,27 @@ BEGIN
   RETURN QUERY
   SELECT p.* FROM (SELECT DISTINCT * FROM treaty_at.names_in(code, treaty_at.call_pattern())) n,
     LATERAL (SELECT * FROM pg_proc WHERE proname = n.name OFFSET 0) p
-  WHERE treaty_at.has_source(p) AND (n.schema IS NULL OR p.pronamespace = to_regnamespace(quote_ident(n.schema)));
+  WHERE treaty_at.has_source(p) AND (n.schema IS NULL OR p.pronamespace = CASE n.schema
+    WHEN 'pg_temp' THEN pg_my_temp_schema() ELSE to_regnamespace(quote_ident(n.schema)) END);
+END $$;
+
+-- A text that calls the routines behind the operators, casts, domains and aggregates whose names are in this text.
+CREATE OR REPLACE FUNCTION treaty_at.indirect_calls(code text) RETURNS text LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN (
+    SELECT string_agg(routine::regprocedure::text, ', ') FROM (
+      SELECT oprname, oprcode::oid FROM pg_operator WHERE treaty_at.is_user_object(oid)
+      UNION ALL
+      SELECT format_type(casttarget, NULL)::name, castfunc FROM pg_cast WHERE treaty_at.is_user_object(oid)
+      UNION ALL
+      SELECT format_type(contypid, NULL)::name, refobjid FROM pg_constraint c,
+        LATERAL (SELECT * FROM pg_depend WHERE classid = c.tableoid AND objid = c.oid OFFSET 0) d
+      WHERE treaty_at.is_user_object(contypid) AND refclassid = 'pg_proc'::regclass
+      UNION ALL
+      SELECT aggfnoid::text::name, unnest(ARRAY[aggtransfn, aggfinalfn]::oid[]) FROM pg_aggregate
+      WHERE treaty_at.is_user_object(aggfnoid)) used (word, routine)
+    WHERE (SELECT treaty_at.has_source(p) FROM pg_proc p WHERE oid = routine)
+      AND strpos(lower(code), lower(btrim(regexp_replace(word, '^[^.]*[.]', ''), '"')) COLLATE "default") > 0);
 END $$;
 
 -- The languages with the oids 12 and 13 are internal and c.
@@ -87,9 +119,10 @@ CREATE OR REPLACE FUNCTION treaty_at.notice_routines(routines oid[]) RETURNS voi
 DECLARE
   was_internal boolean;
 BEGIN
-  IF treaty_at.has_routines() OR NOT EXISTS (
+  IF (SELECT prosrc = 'SELECT true' FROM pg_proc WHERE oid = 'treaty_at.has_routines'::regproc) OR NOT EXISTS (
        SELECT FROM pg_proc p WHERE oid = ANY (routines) AND CASE WHEN treaty_at.has_source(p)
-         THEN treaty_at.routine_code(p) ~* $re$\m(from|update|merge|table|execute)\M|advisory$re$ END) THEN
+         THEN treaty_at.routine_code(p) ~* ($re$\m(from|update|merge|table|execute)\M|advisory|$re$
+           || $re$\mexception\s+when\M|$re$ || treaty_at.query_runner_pattern()) END) THEN
     RETURN;
   END IF;
   PERFORM treaty_at.lock_settings();
@@ -98,9 +131,10 @@ BEGIN
   PERFORM treaty_at.set_internal(was_internal);
 END $$;
 
--- A text that calls what a write to a table runs: the triggers, defaults and checks, also of the tables
--- that the write can reach. `events` has the bits of pg_trigger.tgtype.
-CREATE OR REPLACE FUNCTION treaty_at.calls_of_write(written oid, events int, OUT calls text, OUT is_deferred boolean)
+-- A text that calls what a write to a table runs: the triggers, defaults, checks and rules, also of the other
+-- `tables` that the write can reach. It names their columns' types too. `events` has the bits of pg_trigger.tgtype.
+CREATE OR REPLACE FUNCTION treaty_at.calls_of_write(written oid, events int,
+                                                    OUT calls text, OUT is_deferred boolean, OUT tables oid[])
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
   WITH RECURSIVE reached (rel, bits) AS (
@@ -116,7 +150,9 @@ BEGIN
       SELECT d.refobjid, bits FROM pg_rewrite r JOIN pg_depend d ON d.classid = r.tableoid AND d.objid = r.oid
       WHERE r.ev_class = rel AND d.refclassid = 'pg_class'::regclass) further
   )
-  SELECT string_agg(DISTINCT call, ', '), bool_or(defers) INTO calls, is_deferred FROM reached, LATERAL (
+  SELECT string_agg(DISTINCT call, ', '), bool_or(defers),
+         ARRAY(SELECT DISTINCT oid FROM reached JOIN pg_class ON oid = rel WHERE relkind = 'r')
+  INTO calls, is_deferred, tables FROM reached, LATERAL (
     SELECT tgfoid::regprocedure::text, tgdeferrable FROM pg_trigger
     WHERE tgrelid = rel AND tgtype & bits > 0 AND tgenabled <> 'D' AND NOT tgisinternal
     UNION ALL
@@ -124,6 +160,11 @@ BEGIN
     UNION ALL
     SELECT pg_get_expr(conbin, conrelid), false FROM pg_constraint
     WHERE conrelid = rel AND contype = 'c' AND bits & 20 > 0
+    UNION ALL
+    SELECT format_type(atttypid, NULL), false FROM pg_attribute
+    WHERE attrelid = rel AND treaty_at.is_user_object(atttypid) AND bits & 20 > 0
+    UNION ALL
+    SELECT pg_get_ruledef(oid), false FROM pg_rewrite WHERE ev_class = rel AND ev_type <> '1' -- not a view's SELECT
     UNION ALL
     SELECT pg_get_expr(polwithcheck, polrelid), false FROM pg_policy WHERE polrelid = rel) c (call, defers);
 END $$;
@@ -197,11 +238,20 @@ BEGIN
   END LOOP;
 END $$;
 
+-- The code of each routine that a text may call.
+CREATE OR REPLACE FUNCTION treaty_at.code_behind(calls text) RETURNS text[] LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN ARRAY(SELECT treaty_at.routine_code(p)
+               FROM treaty_at.routines_in(concat_ws(' ', calls, treaty_at.indirect_calls(calls))) p);
+END $$;
+
 -- The uses of all the code that a text can reach. With `has_plan`, the text's own tables do not count.
 CREATE OR REPLACE FUNCTION treaty_at.uses_of(root text, has_plan boolean) RETURNS jsonb
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
-  target CONSTANT text := $re$\m(?:(?:insert|merge)\s+into|delete\s+from|update)\s+($re$ || treaty_at.typed_name_pattern() || ')';
+  -- These handlers catch no error that comes before a write.
+  of_keys CONSTANT text := $re$\mwhen\s+(?:(?:(?:unique|exclusion|foreign_key|restrict)_violation|no_data_found$re$
+    || $re$|too_many_rows|lock_not_available|serialization_failure|deadlock_detected|or)\s+)+then\M$re$;
   codes text[] := ARRAY[treaty_at.code_of(root)];
   code text;
   further text[];
@@ -209,18 +259,25 @@ DECLARE
   events int;
   part record;
   may_fail boolean := false;
+  handlers text := '';
+  written oid[] := '{}';
+  updated oid[] := '{}';
   uses text[] := '{}';
 BEGIN
   FOR n IN 1..2147483647 LOOP
     code := codes[n];
     EXIT WHEN code IS NULL;
-    further := ARRAY(SELECT treaty_at.routine_code(p) FROM treaty_at.routines_in(code) p);
+    further := treaty_at.code_behind(code);
+    handlers := concat_ws(' ', handlers, substring(code, $re$(?i)\mexception\s+(when\M.*)$re$),
+                          CASE WHEN code ~* $re$^execute; .*\m(except|catch)\M$re$ THEN 'when others then' END);
     IF code ~* 'pg_(try_)?advisory_(xact_)?lock' THEN
       uses := uses || ARRAY['advisory', CASE WHEN n > 1 OR NOT has_plan THEN 'locks ' || 'pg_locks'::regclass::oid END];
     END IF;
     may_fail := may_fail OR code ~* $re$\m(assert|exception|raise(?!\s+(debug|log|info|notice|warning)\M))\M$re$;
     IF code LIKE 'execute; %' THEN
       uses := uses || ARRAY['dynamic', CASE WHEN code ~* treaty_at.locking_clause_pattern() THEN 'dynamic_locks' END];
+    ELSIF code ~* treaty_at.query_runner_pattern() THEN
+      uses := uses || ARRAY['dynamic'];
     END IF;
     FOREACH statement IN ARRAY string_to_array(code, ';') LOOP
       CONTINUE WHEN statement !~* $re$\m(from|update|into|table)\M$re$;
@@ -231,17 +288,28 @@ BEGIN
       END IF;
       events := 4 * (statement ~* E'\\minsert\\M')::int + 8 * (statement ~* E'\\mdelete\\M')::int
                 + 16 * (statement ~* E'\\mupdate\\M')::int;
-      FOR part IN SELECT rel, w.* FROM treaty_at.names_in(statement, target) m,
+      FOR part IN SELECT rel, w.* FROM treaty_at.names_in(statement, treaty_at.write_pattern()) m,
                     treaty_at.tables_named(m.schema, m.name) rel, treaty_at.calls_of_write(rel, events) w
       LOOP
         may_fail := may_fail OR treaty_at.has_checks(part.rel);
-        further := further || ARRAY(SELECT treaty_at.routine_code(p) FROM treaty_at.routines_in(part.calls) p);
+        further := further || treaty_at.code_behind(part.calls);
         uses := uses || CASE WHEN part.is_deferred THEN 'deferred' END;
+        CONTINUE WHEN n = 1 AND has_plan;
+        written := written || part.tables;
+        IF events & 16 > 0 AND statement !~* $re$\mtreaty_at\s*[.]\s*wait\M$re$ THEN
+          updated := updated || part.rel;
+        END IF;
       END LOOP;
     END LOOP;
     codes := codes || ARRAY(SELECT unnest(further) EXCEPT SELECT unnest(codes));
   END LOOP;
+  IF btrim(handlers) <> '' AND (written <> '{}' OR 'dynamic' = ANY (uses)) THEN
+    uses := uses || ARRAY['catches'] || ARRAY(SELECT 'writes ' || unnest(written));
+  END IF;
   -- An error frees the row, and so does a handler. So such code waits for the table, before it runs.
+  IF regexp_replace(handlers, of_keys, '', 'gi') ~* E'\\mwhen\\M' THEN
+    uses := uses || ARRAY(SELECT 'reads ' || t FROM unnest(updated) u, treaty_at.calls_of_write(u, 0) w, unnest(w.tables) t);
+  END IF;
   RETURN (SELECT nullif(jsonb_object_agg(replace(u, 'trusts', CASE WHEN may_fail THEN 'reads' ELSE 'finds' END), true),
                         '{"deferred": true}')
           FROM unnest(uses) u WHERE u IS NOT NULL);
@@ -255,8 +323,10 @@ SET plan_cache_mode = force_generic_plan SET jit = off AS $$
 DECLARE
   size_max CONSTANT int := 65536;
   root text := concat(writes, substring(calls, '(?i)pg_(?:try_)?advisory_(?:xact_)?lock'), ';',
+    substring(calls, '(?i)' || treaty_at.query_runner_pattern()) || '), ',
     (SELECT string_agg(format('%I.%I()', nspname, proname), ', ' ORDER BY p.oid)
-     FROM treaty_at.routines_in(calls) p JOIN pg_namespace n ON n.oid = pronamespace));
+     FROM treaty_at.routines_in(concat_ws(' ', calls, treaty_at.indirect_calls(calls))) p
+     JOIN pg_namespace n ON n.oid = pronamespace));
   label text := E'\n' || hashtextextended(root, 0) || ' ';
   known text := coalesce(current_setting('treaty.known_uses', true), '');
   epoch text;
@@ -264,6 +334,8 @@ DECLARE
 BEGIN
   IF root = ';' THEN
     RETURN NULL;
+  ELSIF strpos(root, 'pg_temp') > 0 THEN -- temporary objects change without a new epoch
+    RETURN treaty_at.uses_of(root, has_plan => true);
   END IF;
   epoch := treaty_at.epoch();
   IF split_part(known, E'\n', 1) IS DISTINCT FROM epoch OR octet_length(known) > size_max THEN
@@ -276,20 +348,21 @@ BEGIN
   RETURN uses;
 END $$;
 
--- The expressions of a plan that may call a function.
+-- The expressions of a plan that may call a function, also through an operator or a cast.
 CREATE OR REPLACE FUNCTION treaty_at.calls_in_plan(plan jsonb) RETURNS text LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
   RETURN (SELECT string_agg(treaty_at.without_strings(e #>> '{}'), ', ')
-          FROM jsonb_path_query(plan, 'strict $.** ? (@ like_regex "[^ (] *[(]")') e);
+          FROM jsonb_path_query(plan, 'strict $.** ? (@ like_regex "[(]")') e);
 END $$;
 
 -- False if uses_of_plan() would find nothing.
 CREATE OR REPLACE FUNCTION treaty_at.may_have_uses(plan text) RETURNS boolean LANGUAGE sql STABLE AS $$
   SELECT treaty_at.has_routines() OR plan IS NULL OR plan LIKE '%advisory%' OR plan LIKE '[{"Call"%'
+         OR plan ~ treaty_at.query_runner_pattern()
 $$;
 
--- uses_of() a plan. For a CALL or a DO, the client's plan is [{"Call": its text}]. A text without a plan waits
--- for all tables that it has touched, so only its advisory locks are left.
+-- uses_of() a plan. For a CALL or a DO, the client's plan is [{"Call": its text}]. Any other text without a plan
+-- gets that too, and then NULL, for which it waits for all tables that it has touched.
 CREATE OR REPLACE FUNCTION treaty_at.uses_of_plan(plan jsonb) RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 SET plan_cache_mode = force_generic_plan SET jit = off AS $$
@@ -300,6 +373,11 @@ BEGIN
     RETURN jsonb_build_object('advisory', true, 'locks ' || 'pg_locks'::regclass::oid, true);
   ELSIF treaty_at.code_of(call) ~* $re$^execute; |^\s*do\M[\w\s]*[$]$re$ THEN -- a block of code
     RETURN treaty_at.uses_of(call, has_plan => false);
+  ELSIF call IS NOT NULL THEN
+    call := treaty_at.without_strings(call);
+    RETURN treaty_at.uses_of_statement(call, (
+      SELECT string_agg(DISTINCT m[1] || CASE WHEN call ~* $re$\m(do\s+update|merge)\M$re$ THEN ' insert delete update;' ELSE ';' END, '')
+      FROM regexp_matches(call COLLATE "C", '(' || treaty_at.write_pattern() || ')', 'gi') m));
   END IF;
   RETURN treaty_at.uses_of_statement(
     treaty_at.calls_in_plan(plan),

@@ -113,9 +113,53 @@ BEGIN
       AND NOT (is_row_shown AND strpos(context, E'\n') = 0)
     UNION ALL
     SELECT named FROM treaty_at.routine_code(p) code,
-      treaty_at.names_in(code, $re$\m(?:insert\s+into|update|delete\s+from)\s+($re$ || treaty_at.typed_name_pattern() || ')') n,
-      treaty_at.tables_named(n.schema, n.name) named
+      treaty_at.names_in(code, treaty_at.write_pattern()) n, treaty_at.tables_named(n.schema, n.name) named
     WHERE code ~* $re$\mexception\s+when\M$re$) found (rel);
+END $$;
+
+-- The tables that a failed statement names, as far as no plan can show their rows. Without `is_planned`, that is all
+-- which it reads. No plan shows the row of a DO UPDATE, and the error has dropped a SET LOCAL of the search_path.
+CREATE OR REPLACE FUNCTION treaty_at.unplanned_tables(error jsonb, is_planned boolean, path name[]) RETURNS SETOF regclass
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+DECLARE
+  code text := treaty_at.without_strings(error ->> 'statement');
+  names_row boolean := error ->> 'table' IS NOT NULL;
+BEGIN
+  IF code IS NULL OR code ~* $re$^[\s;]*(call|do)\M$re$ OR code !~* $re$\m(from|update|merge|table)\M$re$ OR is_planned AND names_row THEN
+    RETURN;
+  END IF;
+  RETURN QUERY
+  SELECT unnest(treaty_at.used_tables(treaty_at.uses_of(code, has_plan => false), 'reads', 'finds', 'may_read'))::regclass
+  WHERE NOT is_planned
+  UNION
+  SELECT t::regclass FROM treaty_at.names_in(code, treaty_at.write_pattern()) n, treaty_at.tables_named(n.schema, n.name) named,
+    unnest((treaty_at.calls_of_write(named, 0)).tables) t
+  WHERE NOT names_row AND code ~* $re$\mdo\s+update\M$re$
+  UNION
+  SELECT named::regclass
+  FROM treaty_at.names_in(code, $re$\m(?:from|join|using|update|into)\s+($re$ || treaty_at.typed_name_pattern() || ')') n,
+    treaty_at.tables_named(NULL, n.name) named
+  WHERE NOT names_row AND n.schema IS NULL
+    AND NOT EXISTS (SELECT FROM unnest(path) s, treaty_at.tables_named(s, n.name));
+END $$;
+
+-- Fails if a transaction that an old snapshot hides has committed. A key's check sees its rows, and no query can.
+CREATE OR REPLACE FUNCTION treaty_at.refuse_hidden_cause(rel regclass) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  seen pg_snapshot := pg_catalog.pg_current_snapshot();
+  later bigint := pg_catalog.pg_snapshot_xmax(seen)::text;
+BEGIN
+  IF NOT (treaty_at.has_old_snapshot() AND treaty_at.is_on('treaty.wait_for_unknown_duplicates')) THEN
+    RETURN;
+  END IF;
+  PERFORM FROM pg_catalog.pg_snapshot_xip(seen) x WHERE pg_catalog.pg_xact_status(x) = 'committed';
+  WHILE NOT FOUND AND pg_catalog.pg_xact_status(later::text::xid8) IS DISTINCT FROM 'committed' LOOP
+    later := later + 1;
+  END LOOP;
+  RAISE 'a write has failed, perhaps for a row of % that is newer than this snapshot and undecided; roll back and try'
+    ' again, or use READ COMMITTED', rel USING ERRCODE = 'serialization_failure', HINT = treaty_at.retry_hint();
+EXCEPTION WHEN invalid_parameter_value THEN
+  RETURN; -- no transaction has that number yet
 END $$;
 
 -- False if the holder is undecided, and has left these columns of the table alone.
@@ -138,12 +182,16 @@ DECLARE
   commit_time CONSTANT interval := CASE WHEN is_duplicate THEN interval '0' ELSE '100ms' END;
   tables oid[] := rel::oid || ARRAY(SELECT relid::oid FROM pg_catalog.pg_partition_tree(rel) WHERE level > 0);
   present text := pg_catalog.pg_current_snapshot();
-  may_be_hidden boolean := is_duplicate AND treaty_at.has_old_snapshot() AND pg_catalog.now() < started;
+  is_old boolean := treaty_at.has_old_snapshot() AND pg_catalog.now() <= started;
+  may_be_hidden boolean := is_duplicate AND is_old;
   has_duplicate boolean;
   plan json;
   fitting jsonb;
 BEGIN
   PERFORM pg_catalog.set_config('treaty.seen', treaty_at.snapshot_at(started - commit_time), true);
+  IF is_old AND NOT is_duplicate AND columns IS NOT NULL THEN -- a foreign key
+    PERFORM treaty_at.refuse_hidden_cause(rel);
+  END IF;
   IF NOT may_be_hidden AND treaty_at.contested(tables) = '{}' THEN
     RETURN;
   END IF;
@@ -167,6 +215,8 @@ BEGIN
       USING ERRCODE = 'serialization_failure', HINT = treaty_at.retry_hint();
   ELSIF plan IS NULL AND NOT treaty_at.is_on('treaty.wait_for_unknown_duplicates') THEN
     RETURN;
+  ELSIF may_be_hidden THEN
+    PERFORM treaty_at.refuse_hidden_cause(rel);
   END IF;
   FOR fitting IN SELECT pg_catalog.jsonb_array_elements(treaty_at.find_fitting(CASE WHEN plan IS NULL
     THEN pg_catalog.jsonb_build_object('tables', tables::text) ELSE treaty_at.entry_of(plan::jsonb) END) -> 'fitting')
@@ -182,6 +232,10 @@ END $$;
 -- Waits for the tables of these uses. With the extension, a routine's reads have waited before it got their rows.
 CREATE OR REPLACE FUNCTION treaty_at.await_failed_uses(uses jsonb) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
+  -- A routine that has returned by now may have caught an error, and this one may follow from its result.
+  IF uses ? 'catches' AND pg_catalog.current_setting('treaty.error')::jsonb ->> 'table' IS NULL THEN
+    PERFORM treaty_at.await_lost_writes(uses - 'dynamic');
+  END IF;
   RETURN CASE WHEN uses IS NOT NULL AND NOT treaty_at.is_hooked()
     THEN treaty_at.await_whole(treaty_at.routine_entry(treaty_at.tables_to_await(uses))) END;
 END $$;
@@ -191,14 +245,14 @@ CREATE OR REPLACE FUNCTION treaty_at.add_to_error(name text, value text) RETURNS
     (pg_catalog.current_setting('treaty.error')::jsonb || pg_catalog.jsonb_build_object(name, value))::text, true)
 $$;
 
--- `error` is a JSON object with the error's `state`, `schema`, `table`, `constraint`, `detail` and `context`, and with
--- `age_ms`, the time since the client has sent the statement itself. With its `message`, fail_again() repeats it.
+-- `error` is a JSON object with the error's `state`, `schema`, `table`, `constraint`, `detail` and `context`, with the
+-- `statement`, and with `age_ms`, the time since the client has sent that. With its `message`, fail_again() repeats it.
 CREATE OR REPLACE FUNCTION treaty_at.after_error(error text) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-  fields jsonb := error;
+  fields jsonb := error::jsonb || pg_catalog.jsonb_build_object('table', nullif(error::jsonb ->> 'table', ''));
   started timestamptz := pg_catalog.statement_timestamp() - (fields ->> 'age_ms')::float8 * interval '1ms';
 BEGIN
-  PERFORM pg_catalog.set_config('treaty.error', error, true);
+  PERFORM pg_catalog.set_config('treaty.error', fields::text, true);
   IF NOT treaty_at.reads_wait() THEN
     PERFORM treaty_at.fail_again();
   END IF;
@@ -206,6 +260,8 @@ BEGIN
   BEGIN
     PERFORM treaty_at.await_source(s.rel, s.columns, s.lookup, s.is_duplicate, started)
     FROM treaty_at.sources_of(fields) s;
+    PERFORM treaty_at.await_source(rel, NULL, NULL, false, started)
+    FROM treaty_at.unplanned_tables(fields, true, pg_catalog.current_schemas(true)) rel;
     PERFORM pg_catalog.set_config('treaty.seen', treaty_at.snapshot_at(started), true);
     IF fields ->> 'context' <> '' AND treaty_at.has_routines() THEN -- it names the routines that were running
       PERFORM treaty_at.await_failed_uses(treaty_at.uses_of_plan(pg_catalog.jsonb_build_array(
@@ -226,6 +282,9 @@ BEGIN
   IF plan IS NOT NULL THEN
     PERFORM treaty_at.await_whole(treaty_at.entry_of(plan));
     PERFORM treaty_at.await_failed_uses(treaty_at.uses_of_plan(plan)) WHERE treaty_at.may_have_uses(plan::text);
+  END IF;
+  IF plan -> 0 ? 'Plan' THEN
+    PERFORM treaty_at.add_to_error('is_planned', '');
     -- A join may need rows that the local transaction had written, and has now lost.
     PERFORM treaty_at.add_to_error('is_row_shown', '')
     WHERE NOT plan @? 'strict $.** ? (@."Conflict Resolution" == "UPDATE")' AND pg_catalog.jsonb_array_length(
@@ -238,6 +297,10 @@ CREATE OR REPLACE FUNCTION treaty_at.fail_again() RETURNS void LANGUAGE plpgsql 
 DECLARE
   e jsonb := nullif(pg_catalog.current_setting('treaty.error', true), '');
 BEGIN
+  IF e ? 'started' AND NOT e ? 'is_planned' THEN
+    PERFORM treaty_at.await_source(rel, NULL, NULL, false, pg_catalog.to_timestamp((e ->> 'started')::float8))
+    FROM treaty_at.unplanned_tables(e, false, pg_catalog.current_schemas(true)) rel;
+  END IF;
   IF e ? 'started' AND e ->> 'context' <> '' THEN
     PERFORM treaty_at.await_source(rel, NULL, NULL, false, pg_catalog.to_timestamp((e ->> 'started')::float8))
     FROM treaty_at.failed_routine_tables(e ->> 'context', e ? 'is_row_shown') rel;

@@ -3,7 +3,8 @@
 --
 -- These settings last as long as the local transaction:
 --   treaty.uses    the uses (8_routines.sql) since the last settle_uses(). Its members `seen` and `seen_at` are
---                  a snapshot from before their first statement, and that statement's time
+--                  a snapshot from before their first statement, and that statement's time. With a handler,
+--                  `lost` is lost_writes() from that time
 --   treaty.waited  for each table's oid, the keys of the rows that treaty_at.wait() has passed since then
 --   treaty.multi   the next multixact at the join. No earlier one can have this transaction's row lock
 --   treaty.noted   the last INSERT that note_insert() has seen
@@ -17,7 +18,7 @@ END $$;
 
 -- An entry of treaty.plans that waits for these whole tables.
 CREATE OR REPLACE FUNCTION treaty_at.routine_entry(tables oid[]) RETURNS jsonb LANGUAGE sql STABLE AS $$
-  SELECT pg_catalog.jsonb_build_object('tables', tables::text, 'routine', true)
+  SELECT pg_catalog.jsonb_build_object('tables', tables::text, 'routine', 'reads')
 $$;
 
 -- Leaves uses for settle_uses(). Returns false for NULL.
@@ -25,6 +26,7 @@ CREATE OR REPLACE FUNCTION treaty_at.note_uses(uses jsonb, seen text) RETURNS bo
 BEGIN
   RETURN CASE WHEN uses IS NULL THEN false ELSE pg_catalog.set_config('treaty.uses', (
     pg_catalog.jsonb_build_object('seen', seen, 'seen_at', EXTRACT(epoch FROM pg_catalog.statement_timestamp()))
+    || CASE WHEN uses ? 'catches' THEN pg_catalog.jsonb_build_object('lost', treaty_at.lost_writes(uses)) ELSE '{}' END
     || uses || coalesce(nullif(pg_catalog.current_setting('treaty.uses', true), ''), '{}')::jsonb)::text, true) <> '' END;
 END $$;
 
@@ -75,7 +77,7 @@ BEGIN
   uses := treaty_at.uses_of_statement(query, format('insert into %s %s %s;', rel,
     substring(query COLLATE "C", $re$(?i)\minsert\s+into\s+$re$ || treaty_at.typed_name_pattern()),
     CASE WHEN query ~* $re$\mdo\s+update\M$re$ THEN 'update' END));
-  RETURN CASE WHEN has_run THEN treaty_at.note_uses(uses, current_setting('treaty.since', true))
+  RETURN CASE WHEN has_run THEN treaty_at.note_uses(uses || '{"lost": {}}', current_setting('treaty.since', true))
               ELSE treaty_at.await_uses(uses) END;
 END $$;
 
@@ -184,6 +186,10 @@ BEGIN
     ignored := CASE WHEN locked <> '{}'
       THEN treaty_at.refuse_half_done(treaty_at.half_done(treaty_at.routine_entry(read || locked), until)) END;
     ignored := treaty_at.check_read_time(to_timestamp((uses ->> 'seen_at')::float8));
+  END IF;
+  IF waits AND uses ? 'catches' THEN
+    ignored := CASE WHEN treaty_at.await_lost_writes(uses)
+      THEN treaty_at.check_read_time(to_timestamp((uses ->> 'seen_at')::float8)) END;
   END IF;
   ignored := set_config('treaty.seen', own_seen, true);
   IF is_last OR NOT (uses ? 'deferred' OR EXISTS (SELECT FROM pg_cursor() WHERE name NOT IN ('', 'treaty_at_commit'))) THEN

@@ -1,6 +1,7 @@
 #include "capture/native/hook.h"
 
 #include "capture/native/advisory.h"
+#include "capture/native/caught.h"
 #include "capture/native/locks.h"
 #include "capture/native/reads.h"
 #include "capture/native/triggers.h"
@@ -27,8 +28,10 @@ static int declaring_depth = -1;
 static void return_to(int outer_depth, bool is_failing)
 {
 	depth = outer_depth;
-	if (depth == 0)
-		sql_raise_swallowed(is_failing);
+	if (depth > 0)
+		return;
+	caught_await(is_failing);
+	sql_raise_swallowed(is_failing);
 }
 
 /* As reads_wait(), which raises the errors. */
@@ -241,6 +244,32 @@ static bool has_rechecked(const PlanState *node)
 	       ((ModifyTableState *)node)->mt_epqstate.recheckplanstate;
 }
 
+/* The table of a write that may have met a row which no scan has tested, or 0. */
+static Oid untested_table(const PlanState *node)
+{
+	const ModifyTableState *write = (ModifyTableState *)node;
+
+	if (!IsA(node, ModifyTableState) ||
+	    !(has_rechecked(node) ||
+	      ((ModifyTable *)node->plan)->onConflictAction ==
+		      ONCONFLICT_UPDATE))
+		return InvalidOid;
+	return RelationGetRelid(write->rootResultRelInfo->ri_RelationDesc);
+}
+
+/* In the PG_CATCH() block of a statement's run. A function around it may catch the error. */
+static void fail_run(const QueryDesc *desc)
+{
+	const List *in_ctes = desc->estate->es_auxmodifytables;
+
+	if (depth > 1 && session_is_hooked()) {
+		caught_note(untested_table(desc->planstate));
+		for (int i = 0; i < list_length(in_ctes); i++)
+			caught_note(untested_table(list_nth(in_ctes, i)));
+	}
+	return_to(depth - 1, true);
+}
+
 static void check_after_run(const QueryDesc *desc)
 {
 	struct query *q = query_find(desc->estate);
@@ -272,7 +301,7 @@ static void on_run(QueryDesc *desc, RUN_PARAMETERS)
 	}
 	PG_CATCH();
 	{
-		return_to(depth - 1, true);
+		fail_run(desc);
 		PG_RE_THROW();
 	}
 	PG_END_TRY();
@@ -297,7 +326,7 @@ static void on_finish(QueryDesc *desc)
 	}
 	PG_CATCH();
 	{
-		return_to(depth - 1, true);
+		fail_run(desc);
 		PG_RE_THROW();
 	}
 	PG_END_TRY();
@@ -363,6 +392,8 @@ static void on_utility(PlannedStmt *plan, const char *source, bool is_read_only,
 	PG_CATCH();
 	{
 		declaring_depth = outer_declaring;
+		if (outer_depth > 0 && session_is_hooked())
+			caught_note(InvalidOid); /* of a deferred constraint */
 		return_to(outer_depth, true);
 		PG_RE_THROW();
 	}

@@ -74,6 +74,30 @@ READERS = (
     (f"CREATE PROCEDURE p(OUT n int) LANGUAGE plpgsql AS $$ BEGIN {READ}; END $$", "CALL p(NULL)"),
     ("SELECT", f"DO $$ DECLARE n int; BEGIN {READ}; END $$"),
     ("SELECT", f"DO 'DECLARE n int; BEGIN {READ}; END' LANGUAGE plpgsql"),
+    (BALANCE + "CREATE OPERATOR ### (RIGHTARG = int, FUNCTION = balance_of)", "SELECT ### id FROM other"),
+    (
+        BALANCE + "CREATE OPERATOR ### (RIGHTARG = int, FUNCTION = balance_of);" + function("f()", "RETURN ### 1"),
+        "SELECT f()",
+    ),
+    (
+        "CREATE TYPE purse AS (balance int);"
+        + function("purse_of(int)", f"{READ}; RETURN ROW(n)", "purse")
+        + "CREATE CAST (int AS purse) WITH FUNCTION purse_of",
+        "SELECT id::purse FROM other",
+    ),
+    (
+        BALANCE + "CREATE DOMAIN covered int CHECK (VALUE < balance_of(1)); ALTER TABLE loan ALTER amount TYPE covered",
+        "INSERT INTO loan VALUES (1, 2, 3)",
+    ),
+    (
+        function("step(int, int)", f"{READ}; RETURN n") + "CREATE AGGREGATE cover(int) (SFUNC = step, STYPE = int)",
+        "SELECT cover(id) FROM other",
+    ),
+    (
+        BALANCE + "CREATE RULE r AS ON INSERT TO loan DO ALSO INSERT INTO log VALUES (balance_of(1))",
+        "INSERT INTO loan VALUES (1, 2, 3)",
+    ),
+    (BALANCE, "SELECT; SELECT balance_of(1)"),
     (
         "CREATE SCHEMA b; CREATE TABLE b.account (id int PRIMARY KEY, balance int);" + BALANCE,
         "SELECT balance_of(1)",
@@ -127,8 +151,11 @@ def steps(session, is_native, text):
     """What a client sends for a statement."""
     if is_native or text.startswith("INSERT") and "SELECT" not in text:
         return [text]
+    as_code = f"SELECT treaty_at.before_read($plan${json.dumps([{'Call': text}])}$plan$)"
     if text.startswith(("CALL", "DO")):
-        return [f"SELECT treaty_at.before_read($plan${json.dumps([{'Call': text}])}$plan$)", text, AFTER]
+        return [as_code, text, AFTER]
+    if ";" in text:
+        return [as_code, "SELECT treaty_at.before_read(NULL)", text, AFTER]
     return [before(session, text), text, *["SELECT treaty_at.wait_for_locked_rows()"] * ("FOR UPDATE" in text), AFTER]
 
 
@@ -225,6 +252,19 @@ def test_a_change_that_comes_and_goes_around_a_function(w):
             session.sql("ROLLBACK")
 
 
+def test_a_temporary_function_or_a_query_in_a_string_is_the_only_routine(w):
+    for is_native in FORMS.values():
+        db = database(w, TABLES, is_native)
+        session = db.direct()
+        hold(db, "UPDATE account SET balance = 1000 WHERE id = 1")
+        answer = impatiently(session, is_native, "SELECT query_to_xml('TABLE account', true, true, '')")[1]
+        check("query_to_xml() waits", is_conflict(answer), vars(answer))
+        for table in "other", "account":
+            session.sql("DROP FUNCTION IF EXISTS pg_temp.f;" + function("pg_temp.f()", f"PERFORM FROM {table}; RETURN 1"))
+            answer = impatiently(session, is_native, "SELECT pg_temp.f()")[1]
+            check_equal(f"whether its read of {table} waits", is_conflict(answer), table == "account")
+
+
 def test_a_database_without_routines_keeps_its_short_probes(w):
     db = database(w, TABLES, is_native=False)
     session, read, write = db.direct(), "SELECT n FROM other", "UPDATE other SET n = 2"
@@ -246,6 +286,12 @@ LOCKERS = (
     (
         trigger("other", "BEFORE INSERT", "PERFORM FROM account WHERE id = NEW.n FOR NO KEY UPDATE"),
         "INSERT INTO other VALUES (random() * 1e9, {})",
+    ),
+    (function("f(k int)", LOCKED.format("")), "SELECT; SELECT f({})"),
+    (
+        trigger("log", "BEFORE DELETE", "PERFORM FROM account WHERE id = OLD.line::int FOR UPDATE; RETURN NULL")
+        + "INSERT INTO log VALUES ('1'), ('2')",
+        "SELECT; DELETE FROM log WHERE line = '{}'",
     ),
     ("SELECT", "DO $$ BEGIN PERFORM FROM account WHERE id = {} FOR UPDATE; END $$"),
 )

@@ -3,6 +3,7 @@
 import json
 from concurrent.futures import ThreadPoolExecutor
 from functools import cache
+from itertools import chain
 from typing import Any
 
 from cases import MAY_FAIL, Service, block, direct_case, insert, pooled_case, same, sql, unique
@@ -69,8 +70,30 @@ def an_error_waits_for_a_holder_that_came_after_the_probe(s: Service, hook: str)
 def an_error_waits_inside_a_savepoint(s: Service, hook: str) -> None:
     p = unique()
     s.world.admin(insert(p))
-    step = sql(hook, "commit", "SAVEPOINT one", f"UPDATE items SET id = '{p}b' WHERE id = '{p}'")
-    same(error_of(s, insert(p + "b"), step, "rollback"), "conflict")
+    for savepoints in ["SAVEPOINT one"], ['SAVEPOINT "é"'], ['SAVEPOINT "é"', "SELECT 1", 'ROLLBACK TO "é"']:
+        step = sql(hook, "commit", *savepoints, f"UPDATE items SET id = '{p}b' WHERE id = '{p}'")
+        same((savepoints, error_of(s, insert(p + "b"), step, "rollback")), (savepoints, "conflict"))
+
+
+@direct_case
+def an_error_waits_when_set_constraints_raises_it(s: Service, hook: str) -> None:
+    for decision in "rollback", "commit":
+        p = unique()
+        s.world.admin(f"INSERT INTO deferred VALUES ('{p}')")
+        rename = f"UPDATE deferred SET id = '{p}b' WHERE id = '{p}'"
+        step = sql(hook, "commit", 'SAVEPOINT "é"', rename, 'RELEASE "é"', "SET CONSTRAINTS ALL IMMEDIATE")
+        same(error_of(s, f"INSERT INTO deferred VALUES ('{p}b')", step, decision), expected("commit", decision, "23505"))
+
+
+@direct_case
+def an_unknown_savepoint_does_not_nest_subtransactions_ever_deeper(s: Service, hook: str) -> None:
+    """Each open subtransaction that has written holds the lock of its own transaction id."""
+    p = unique()
+    locks = "SELECT count(*) FROM pg_locks WHERE locktype = 'transactionid' AND pid = pg_backend_pid()"
+    loop = [[insert(f"{p}-{i}"), 'SAVEPOINT "é"', insert(f"{p}+{i}"), 'RELEASE "é"'] for i in range(5)]
+    writes = [insert(f"{p}.{i}") for i in range(5)]
+    s.run(block(sql(hook, "commit", *chain(*loop), *writes, f"INSERT INTO items VALUES ('{p}', ({locks}))")))
+    same(s.world.admin(f"SELECT n FROM items WHERE id = '{p}'"), [("2",)])
 
 
 @pooled_case
@@ -82,6 +105,9 @@ def an_error_that_stands_leaves_the_savepoints_as_they_were(s: Service, hook: st
         ([a, "SAVEPOINT one", b, 'SAVEPOINT "One"', c, again, 'ROLLBACK TO "One"', d], ["a", "b", "d"]),
         ([a, "SAVEPOINT x", b, "SAVEPOINT y", "SAVEPOINT x", "RELEASE X", again, "ROLLBACK TO y", d], ["a", "b", "d"]),
         ([a, "savepoint x /* to y */", "SAVEPOINT y", "ROLLBACK TO x", b, again, "ROLLBACK TO x", c], ["a", "c"]),
+        ([a, 'SAVEPOINT "é"', b, again, MAY_FAIL + c, 'ROLLBACK TO "é"', d, again, 'ROLLBACK TO "é"', c], ["a", "c"]),
+        ([a, "SAVEPOINT x", b, 'SAVEPOINT "é"', c, 'SAVEPOINT "è"', again, 'ROLLBACK TO "è"', d], ["a", "b", "c", "d"]),
+        ([a, "SAVEPOINT x", b, 'SAVEPOINT "é"', c, 'RELEASE "é"', again, "ROLLBACK TO x", d], ["a", "d"]),
     ):
         check_both_outcomes(s, hook, "commit", statements, kept)
 

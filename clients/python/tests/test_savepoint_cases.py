@@ -13,7 +13,11 @@ LINES = (Path(__file__).parents[2] / "savepoint_cases.txt").read_text(encoding="
 @pytest.mark.parametrize("line", [line for line in LINES if line[:1].isalpha()])
 def test_savepoints_agree_with_the_shared_case(line: str) -> None:
     expected, *statements = line.split(" | ")
-    savepoints = Savepoints()
-    for sql in statements:
-        savepoints.note(classify(sql).kind, sql)
-    assert (savepoints.rewind_sql() or "nothing") == expected
+    savepoints, sent = Savepoints(), []
+    for sql in (sql for sql in statements if not sql.startswith("+")):
+        kind = classify(sql).kind
+        if own := savepoints.prepare(kind, sql):
+            sent.append("+" + own)
+        sent.append(sql)
+        savepoints.note(kind, sql)
+    assert (savepoints.rewind_sql() or "nothing", sent) == (expected, statements)

@@ -83,6 +83,8 @@ const REREAD_VERSION = 6;
 const REREADS_MAX = 10;
 /** A plan does not show these effects. */
 const CREATES = /\b(?:DECLARE|INTO)\b/i;
+/** SET CONSTRAINTS can fail on a row, as a query can. */
+const CHECKS = /\bCONSTRAINTS\b/i;
 const UNWRITTEN = 'nothing written';
 /** In the seal's result for a branch that has changed nothing. */
 const ONLY_LOCKS = /"verb" *: *"LOCK"/;
@@ -285,6 +287,10 @@ export class DirectSession {
 		return this.wire.status === 'open' || this.wire.status === 'failed';
 	}
 
+	get #errorsWait(): boolean {
+		return this.#probes && (this.target.captureVersion ?? 0) >= REREAD_VERSION;
+	}
+
 	async #check({ xid, sql, text }: Issued): Promise<void> {
 		// These must reach the server from any context, or the pool would get an open transaction back.
 		if (text.kind === 'rollback_to' || ((text.kind === 'commit' || text.kind === 'rollback') && !text.chains)) return;
@@ -348,8 +354,8 @@ export class DirectSession {
 		const { xid, text } = issued;
 		if (text.kind === 'commit' && this.#local?.xid !== undefined)
 			return this.#commit(this.#local, this.#local.xid, issued, call);
-		const enters =
-			(text.kind === 'query' || text.kind === 'savepoint' || text.kind === 'release') && this.wire.status === 'open';
+		const kind = text.kind === 'passive' && this.#local?.joined && CHECKS.test(issued.sql ?? '') ? 'query' : text.kind;
+		const enters = (kind === 'query' || kind === 'savepoint' || kind === 'release') && this.wire.status === 'open';
 		if (enters && !this.#local && (await this.#needsMark(issued))) {
 			await this.wire.query(markOutside(issued));
 			this.#local = { xid: undefined, joined: false };
@@ -370,6 +376,13 @@ export class DirectSession {
 		if (!local.written) Object.assign(local, { scope: issued.scope, coordinator: issued.coordinator });
 		if (!local.joined) await this.#join(xid, issued.scope);
 		local.joined = true;
+		const command = this.#errorsWait && savepoints?.prepare(kind, issued.sql);
+		try {
+			if (command) await this.wire.query(command);
+		} catch (error) {
+			savepoints?.loseTrack();
+			throw error;
+		}
 		local.cursorLock = Math.max(local.cursorLock ?? Lock.NONE, text.cursorLock);
 		const lock = text.fetches ? Math.max(text.lock, local.cursorLock) : text.lock;
 		const tag = await this.#withNowait(issued, async () => {
@@ -460,7 +473,7 @@ export class DirectSession {
 			const local: Partial<Local> = this.#local ?? {};
 			// An error of the seal ends all savepoints.
 			const { rewind } = (!local.ending && local.savepoints) || new Savepoints();
-			const fields = this.#probes && (this.target.captureVersion ?? 0) >= REREAD_VERSION && fieldsOf(error);
+			const fields = this.#errorsWait && fieldsOf(error);
 			if (!fields || !rewind || this.wire.status !== 'failed') throw error;
 			const { doomed } = local;
 			local.doomed = new Error('the wait after an SQL error was interrupted, so the local transaction is rolled back');

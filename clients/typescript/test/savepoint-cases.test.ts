@@ -12,8 +12,14 @@ for (const line of cases) {
 	void test(line, () => {
 		const [expected, ...statements] = line.split(' | ');
 		const savepoints = new Savepoints();
-		for (const sql of statements) savepoints.note(classify(sql).kind, sql);
-		assert.equal(savepoints.rewind ?? 'nothing', expected);
+		const sent: string[] = [];
+		for (const sql of statements.filter((one) => !one.startsWith('+'))) {
+			const { kind } = classify(sql);
+			const own = savepoints.prepare(kind, sql);
+			sent.push(...(own ? [`+${own}`] : []), sql);
+			savepoints.note(kind, sql);
+		}
+		assert.deepEqual([savepoints.rewind ?? 'nothing', sent], [expected, statements]);
 	});
 }
 

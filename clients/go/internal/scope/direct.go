@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"reflect"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -331,6 +332,9 @@ func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
 		return err
 	}
 
+	if st.Kind == TextPassive && l.joined && s.XID != "" && slices.ContainsFunc(queries, checksConstraints.MatchString) {
+		st.Kind, st.MayWrite = TextQuery, true
+	}
 	if st.Kind == TextPassive || st.Kind == TextBegin {
 		if !l.joined && !l.wroteOutside {
 			l.adopt(ctx, s)
@@ -352,6 +356,9 @@ func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
 		if err := d.join(ctx, conn, "", s); err != nil {
 			return err
 		}
+	}
+	if err := d.prepareRewind(conn, st); err != nil {
+		return err
 	}
 	if l.open == nil {
 		l.adopt(ctx, s)

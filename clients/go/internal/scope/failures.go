@@ -19,7 +19,9 @@ var (
 	// otherCause matches the SQLSTATEs that do not depend on a row's values.
 	otherCause = regexp.MustCompile(`^(?:$|0[8A]|2[5-8]|3[4BDF]|4[02]|5|XX)`)
 	// failedWait matches those of a wait that has not shown the error to stand.
-	failedWait = regexp.MustCompile(`^(?:$|08|25|40|55|57)`)
+	failedWait = regexp.MustCompile(`^(?:$|08|25|3B|40|55|57)`)
+	// checksConstraints matches SET CONSTRAINTS, which can fail on a row, as a query can.
+	checksConstraints = regexp.MustCompile(`(?i)\bCONSTRAINTS\b`)
 	// savepointName matches only a name that the server neither shortens nor folds by its locale.
 	savepointName = regexp.MustCompile(`(?i)^` + padding + `(?:SAVEPOINT|(?:RELEASE|ROLLBACK(?:\s+\w+)?\s+TO)(?:\s+SAVEPOINT)?)\s+` +
 		`("[ !#-~]{1,63}"|[a-z_][\w$]{0,62})` + padding + `$`)
@@ -27,8 +29,37 @@ var (
 
 // savepoints are those of a local transaction.
 type savepoints struct {
-	names   []string // quoted
-	unknown bool
+	names      []string // of the innermost savepoints, as far as they are known
+	hasUnknown bool     // there may be further savepoints around those names
+	hasOwn     bool     // treaty_rewind lies between the unknown savepoints and the known ones
+}
+
+// nameIn returns the quoted name in a SAVEPOINT, RELEASE or ROLLBACK TO, or "" for an unusual one.
+func nameIn(queries []string) string {
+	match := savepointName.FindStringSubmatch(strings.Join(queries, "\n;"))
+	if match == nil {
+		return ""
+	} else if match[1][0] == '"' {
+		return match[1]
+	}
+	return `"` + strings.ToLower(match[1]) + `"`
+}
+
+func (s *savepoints) loseTrack() { *s = savepoints{hasUnknown: true} }
+
+// prepare returns the command that must precede a call, so that its error can be rewound, or "".
+// If that command fails, the caller must call loseTrack.
+func (s *savepoints) prepare(kind TextKind, queries []string) string {
+	switch {
+	case len(s.names) > 0 || !s.hasUnknown:
+	case kind == TextQuery && !s.hasOwn:
+		s.hasOwn = true
+		return "SAVEPOINT treaty_rewind"
+	case kind == TextSavepoint && s.hasOwn && nameIn(queries) == "": // else a loop would nest ever deeper
+		s.hasOwn = false
+		return "RELEASE treaty_rewind"
+	}
+	return ""
 }
 
 // note follows a call of the application.
@@ -36,37 +67,43 @@ func (s *savepoints) note(kind TextKind, queries []string, err error) {
 	if kind < TextSavepoint || kind != TextEscape && SQLState(err) != "" {
 		return
 	}
-	match := savepointName.FindStringSubmatch(strings.Join(queries, "\n;"))
-	if s.unknown = s.unknown || match == nil || err != nil; s.unknown {
-		return
-	}
-	name := match[1]
-	if name[0] != '"' {
-		name = `"` + strings.ToLower(name) + `"`
-	}
+	name, index := nameIn(queries), len(s.names)
 	if kind != TextSavepoint {
-		last := len(s.names) - 1
-		for last >= 0 && s.names[last] != name {
-			last--
+		for index--; index >= 0 && s.names[index] != name; {
+			index--
 		}
-		if s.unknown = last < 0; s.unknown {
-			return
-		}
-		s.names = s.names[:last]
 	}
-	if kind != TextRelease {
+	if name == "" || index < 0 || err != nil {
+		s.loseTrack()
+	} else if s.names = s.names[:index]; kind != TextRelease {
 		s.names = append(s.names, name)
 	}
 }
 
 // rewind takes an aborted transaction back to where it has already fallen. It is "" if that is unknown.
 func (s *savepoints) rewind() string {
-	if s.unknown {
+	switch {
+	case len(s.names) > 0:
+		return "ROLLBACK TO " + s.names[len(s.names)-1]
+	case s.hasOwn:
+		return "ROLLBACK TO treaty_rewind"
+	case s.hasUnknown:
 		return ""
-	} else if len(s.names) == 0 {
-		return "ROLLBACK AND CHAIN"
 	}
-	return "ROLLBACK TO " + s.names[len(s.names)-1]
+	return "ROLLBACK AND CHAIN"
+}
+
+// prepareRewind makes sure that the session knows the innermost savepoint during a statement. It follows the join.
+func (d *Direct) prepareRewind(conn Conn, st *Statement) (err error) {
+	if !d.errorsWait() {
+		return nil
+	}
+	if command := d.local.savepoints.prepare(st.Kind, st.queries); command != "" {
+		if err = conn.Exec(st.ctx, command); err != nil {
+			d.local.savepoints.loseTrack()
+		}
+	}
+	return err
 }
 
 func (d *Direct) errorsWait() bool {
@@ -82,7 +119,7 @@ func joinDistinct(queries []string) string {
 // If the error stands, the local transaction is aborted as before.
 func (d *Direct) awaitCauses(ctx context.Context, conn Conn, st *Statement, sent time.Time, cause error) error {
 	l := &d.local
-	if cause == nil || !d.errorsWait() || otherCause.MatchString(SQLState(cause)) || l.savepoints.unknown {
+	if cause == nil || !d.errorsWait() || otherCause.MatchString(SQLState(cause)) || l.savepoints.rewind() == "" {
 		return cause
 	}
 	refusal := l.refusal

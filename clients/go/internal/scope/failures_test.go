@@ -1,6 +1,7 @@
 package scope
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"strings"
@@ -18,10 +19,19 @@ func TestSavepointsAgreeWithTheSharedCases(t *testing.T) {
 		}
 		var s savepoints
 		parts := strings.Split(line, " | ")
+		var sent []string
 		for _, sql := range parts[1:] {
-			s.note(Describe(false, sql).Kind, []string{sql}, nil)
+			if sql[0] == '+' {
+				continue
+			}
+			kind := Describe(false, sql).Kind
+			if own := s.prepare(kind, []string{sql}); own != "" {
+				sent = append(sent, "+"+own)
+			}
+			sent = append(sent, sql)
+			s.note(kind, []string{sql}, nil)
 		}
-		if got := s.rewind(); got != strings.TrimPrefix(parts[0], "nothing") {
+		if got := cmp.Or(s.rewind(), "nothing") + " | " + strings.Join(sent, " | "); got != line {
 			t.Errorf("%s: got %q", line, got)
 		}
 	}

@@ -3,7 +3,7 @@ import type { Kind } from '../pg-text.js';
 
 /** These classes of SQLSTATE do not depend on a row's values. */
 const OTHER_CAUSE = /^(?:0[8A]|2[5-8]|3[4BDF]|4[02]|5|XX)/;
-const FAILED_WAIT = /^(?:08|25|40|55|57)/;
+const FAILED_WAIT = /^(?:08|25|3B|40|55|57)/;
 const SAVEPOINT_KINDS: Kind[] = ['savepoint', 'release', 'rollback_to', 'escape'];
 const PADDING = String.raw`(?:[\s;]|--[^\n\r]*(?:[\n\r]|$)|/\*[^*]*\*/)*`;
 /** Matches only a name that the server neither shortens nor folds by its locale. */
@@ -35,22 +35,48 @@ export function replaces(failure: unknown): boolean {
 	return !state || FAILED_WAIT.test(state);
 }
 
+/** Returns the quoted name in a SAVEPOINT, RELEASE or ROLLBACK TO, unless it is unusual. */
+function nameIn(sql = ''): string | undefined {
+	return SAVEPOINT_NAME.exec(sql)?.[1]?.replace(/^\w.*/, (word) => `"${word.toLowerCase()}"`);
+}
+
 /** Those of a local transaction. */
 export class Savepoints {
-	/** Quoted, or undefined if they are unknown. */
-	#names: string[] | undefined = [];
+	/** Of the innermost savepoints, as far as they are known. */
+	#names: string[] = [];
+	/** There may be further savepoints around those names. */
+	#hasUnknown = false;
+	/** treaty_rewind lies between the unknown savepoints and the known ones. */
+	#hasOwn = false;
+
+	loseTrack(): void {
+		this.#names = [];
+		this.#hasUnknown = true;
+		this.#hasOwn = false;
+	}
+
+	/** Returns the command that must precede a statement, so that its error can be rewound. If it fails, call `loseTrack()`. */
+	prepare(kind: Kind, sql: string | undefined): string | undefined {
+		if (this.#names.length > 0 || !this.#hasUnknown) return undefined;
+		// Without the release, a loop over an unusual name would nest ever deeper.
+		if (this.#hasOwn ? kind !== 'savepoint' || nameIn(sql) : kind !== 'query') return undefined;
+		this.#hasOwn = !this.#hasOwn;
+		return this.#hasOwn ? 'SAVEPOINT treaty_rewind' : 'RELEASE treaty_rewind';
+	}
 
 	/** Follows a statement. With a driver's own error, the server may still have run it. */
 	note(kind: Kind, sql: string | undefined, error?: unknown): void {
-		if (!this.#names || !SAVEPOINT_KINDS.includes(kind) || stateOf(error)) return;
-		const name = SAVEPOINT_NAME.exec(sql ?? '')?.[1]?.replace(/^\w.*/, (word) => `"${word.toLowerCase()}"`);
+		if (!SAVEPOINT_KINDS.includes(kind) || stateOf(error)) return;
+		const name = nameIn(sql);
 		const index = kind === 'savepoint' ? this.#names.length : this.#names.lastIndexOf(name ?? '');
-		if (error || !name || index < 0) this.#names = undefined;
+		if (error || !name || index < 0) this.loseTrack();
 		else this.#names.splice(index, Infinity, ...(kind === 'release' ? [] : [name]));
 	}
 
 	/** Takes an aborted transaction back to where it has already fallen, if that is known. */
 	get rewind(): string | undefined {
-		return this.#names && (this.#names.length > 0 ? `ROLLBACK TO ${this.#names.at(-1)}` : 'ROLLBACK AND CHAIN');
+		if (this.#names.length > 0) return `ROLLBACK TO ${this.#names.at(-1)}`;
+		if (this.#hasOwn) return 'ROLLBACK TO treaty_rewind';
+		return this.#hasUnknown ? undefined : 'ROLLBACK AND CHAIN';
 	}
 }

@@ -8,7 +8,7 @@ from .sql import Kind
 
 # These classes of SQLSTATE do not depend on a row's values.
 _OTHER_CAUSE = re.compile(r"0[8A]|2[5-8]|3[4BDF]|4[02]|5|XX")
-_OUTCOMES = ("08", "25", "40", "55", "57")
+_OUTCOMES = ("08", "25", "3B", "40", "55", "57")
 _PADDING = r"(?:[\s;]|--[^\n\r]*+|/\*[^*]*+\*/)*+"
 # It matches only a name that the server neither shortens nor folds by its locale.
 _SAVEPOINT_NAME = re.compile(
@@ -44,26 +44,45 @@ def replaces(failure: BaseException) -> bool:
     return str(sqlstate(failure) or "08").startswith(_OUTCOMES)
 
 
+def _name_in(sql: str) -> str | None:
+    """The quoted name in a SAVEPOINT, RELEASE or ROLLBACK TO, or None for an unusual one."""
+    match = _SAVEPOINT_NAME.fullmatch(sql)
+    return match and (match[1] if match[1].startswith('"') else f'"{match[1].lower()}"')
+
+
 class Savepoints:
     """Those of the open local transaction."""
 
     def __init__(self) -> None:
-        self._names: list[str] | None = []
+        self.clear()
 
     def clear(self) -> None:
-        self._names = []
+        self._names: list[str] = []  # of the innermost savepoints, as far as they are known
+        self._has_unknown = False  # there may be further savepoints around those names
+        self._has_own = False  # treaty_rewind lies between the unknown savepoints and the known ones
 
     def lose_track(self) -> None:
-        self._names = None
+        self._names, self._has_unknown, self._has_own = [], True, False
+
+    def prepare(self, kind: Kind, sql: str) -> str | None:
+        """The command that must precede a statement, so that its error can be rewound. If it fails, lose_track()."""
+        if self._names or not self._has_unknown:
+            return None
+        if kind is Kind.QUERY and not self._has_own:
+            self._has_own = True
+            return "SAVEPOINT treaty_rewind"
+        if kind is Kind.SAVEPOINT and self._has_own and not _name_in(sql):  # else a loop would nest ever deeper
+            self._has_own = False
+            return "RELEASE treaty_rewind"
+        return None
 
     def note(self, kind: Kind, sql: str) -> None:
         """Follows a statement that has succeeded."""
         if kind is Kind.ROLLBACK:
             return self.clear()
-        if kind in (Kind.PASSIVE, Kind.QUERY, Kind.BEGIN) or self._names is None:
+        if kind in (Kind.PASSIVE, Kind.QUERY, Kind.BEGIN):
             return
-        match = None if kind is Kind.ESCAPE else _SAVEPOINT_NAME.fullmatch(sql)
-        name = match and (match[1] if match[1].startswith('"') else f'"{match[1].lower()}"')
+        name = None if kind is Kind.ESCAPE else _name_in(sql)
         if name and kind is Kind.SAVEPOINT:
             self._names.append(name)
         elif name in self._names:
@@ -72,10 +91,12 @@ class Savepoints:
             if kind is Kind.ROLLBACK_TO:
                 self._names.append(name)
         else:
-            self._names = None
+            self.lose_track()
 
     def rewind_sql(self) -> str | None:
         """Takes an aborted transaction back to where it has already fallen. None if that is unknown."""
-        if self._names is None:
-            return None
-        return f"ROLLBACK TO {self._names[-1]}" if self._names else "ROLLBACK AND CHAIN"
+        if self._names:
+            return f"ROLLBACK TO {self._names[-1]}"
+        if self._has_own:
+            return "ROLLBACK TO treaty_rewind"
+        return None if self._has_unknown else "ROLLBACK AND CHAIN"

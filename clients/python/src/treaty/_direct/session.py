@@ -60,6 +60,7 @@ VERSION_MIN = 5  # of capture's functions
 REREAD_VERSION = 6  # the first with after_read_or_repeat() and after_error()
 REREADS_MAX = 10
 _CREATES = re.compile(r"\b(?:DECLARE|INTO)\b", re.IGNORECASE)  # a plan does not show these effects
+_CHECKS = re.compile(r"\bCONSTRAINTS\b", re.IGNORECASE)  # SET CONSTRAINTS can fail on a row, as a query can
 _OUTDATED = 'refused: capture\'s functions in this database are too old for this package; run "treaty at install" again'
 _HAS_CAPTURE = "pg_catalog.to_regprocedure('treaty_at.version()') IS NOT NULL"
 _ONLY_LOCKS = re.compile(r'"verb" *: *"LOCK"')  # in the result of a seal
@@ -275,6 +276,8 @@ class Session:
             if not (text.changes_rows and await self._role_is_strict()):
                 return None
             await link.flush()
+        elif text.kind is Kind.PASSIVE and binding.xid and self._local and self._local.xid and _CHECKS.search(sql):
+            return text._replace(kind=Kind.QUERY)
         return text
 
     def _needs_wrapper(self, text: Text) -> bool:
@@ -360,6 +363,10 @@ class Session:
             binding.conflict_row = row_token(verdict.get("row")) or binding.conflict_row
             raise self.link.error("40001" if reason == "deadlock" else "25000", verdict["message"]) from error
 
+    @property
+    def _errors_wait(self) -> bool:
+        return bool(self._probes) and self._target.version >= REREAD_VERSION
+
     @asynccontextmanager
     async def _awaiting_causes(
         self, sql: str = "", text: Text | None = None, query: Query | None = None
@@ -370,7 +377,7 @@ class Session:
             yield
         except Exception as error:
             await self.link.note_failure(error)
-            if self._probes and self._target.version >= REREAD_VERSION and (fields := fields_of(error)):
+            if self._errors_wait and (fields := fields_of(error)):
                 if sql:
                     fields["statement"] = sql.replace("\0", " ")  # jsonb has no NUL
                 probe = partial(self._before_read, sql, text, query, compiles=False) if text and text.scans else None
@@ -490,6 +497,12 @@ class Session:
                 if not (self._local and self._local.xid):
                     await link.name_locker(binding.xid)
             is_hooked = joins and await self._enter(binding, text, wraps)
+            if joins and binding.xid and self._errors_wait and (command := self.savepoints.prepare(kind, sql)):
+                try:
+                    await link.command(command)
+                except BaseException:
+                    self.savepoints.lose_track()
+                    raise
             must_wait = joins and binding.xid and not is_hooked
             lock = self._lock_to_wait_for(text) if must_wait else Lock.NONE
             async with self._not_waiting() if must_wait and text.nowait else nullcontext():
@@ -754,6 +767,7 @@ class Session:
             if not isinstance(error, Exception):
                 raise
         finally:
+            self.savepoints.clear()
             await (self.abandon() if is_lost else self._end("rolled_back"))
 
     async def settle(self) -> None:

@@ -38,7 +38,9 @@ final class DirectSession extends Session {
     /** These classes of SQLSTATE do not depend on a row's values. */
     private static final Pattern OTHER_CAUSE = Pattern.compile("0[8A]|2[5-8]|3[4BDF]|4[02]|5|XX");
     /** Of a wait that has not shown an error to stand. */
-    private static final Pattern FAILED_WAIT = Pattern.compile("08|25|40|55|57");
+    private static final Pattern FAILED_WAIT = Pattern.compile("08|25|3B|40|55|57");
+    /** SET CONSTRAINTS can fail on a row, as a query can. */
+    private static final Pattern CHECKS = Pattern.compile("(?i)\\bCONSTRAINTS\\b");
 
     private final String url;
     private final Savepoints savepoints = new Savepoints();
@@ -47,6 +49,8 @@ final class DirectSession extends Session {
     private boolean probes;
     /** Whether the last join has found the extension's hook active. It holds only for that local transaction. */
     private boolean hooked;
+    /** The application has unwrapped the connection in this local transaction, and can set savepoints unseen. */
+    private boolean exposed;
     /** Of the cursors that the local transaction has declared. */
     private Lock cursorLock = Lock.NONE;
     /** The last SET LOCAL treaty.strict that is known to hold, or null. */
@@ -158,11 +162,13 @@ final class DirectSession extends Session {
 
     private Object runInTransaction(Context context, SqlText text, boolean repeatable,
             Computation<Object, SQLException> call) throws SQLException {
-        if (text.kind() == Kind.ROLLBACK_TO || text.kind() == Kind.ESCAPE) {
+        Kind kind = text.kind() == Kind.PASSIVE && hasJoined() && context.scope().xid() != null
+                && CHECKS.matcher(text.source()).find() ? Kind.QUERY : text.kind();
+        if (kind == Kind.ROLLBACK_TO || kind == Kind.ESCAPE) {
             membership = membership == Membership.JOINED ? Membership.MUST_REJOIN : membership;
             strictMark = null;
             return call.call();
-        } else if (postgres.isAborted() || text.kind() == Kind.PASSIVE || text.kind() == Kind.BEGIN) {
+        } else if (postgres.isAborted() || kind == Kind.PASSIVE || kind == Kind.BEGIN) {
             String xid = context.scope().xid();
             if (text.locksTable() && xid != null && membership == Membership.NONE && !postgres.isAborted()) {
                 nameLocker(xid);
@@ -170,7 +176,7 @@ final class DirectSession extends Session {
             return call.call();
         }
         enter(context, "");
-        Object result = callAndWait(context, text, repeatable, true, call);
+        Object result = withRewind(kind, text.savepoint(), () -> callAndWait(context, text, repeatable, true, call));
         boolean wrote = text.writes() && mayHaveChanged(result);
         if (context.scope().xid() == null) {
             membership = wrote && membership == Membership.NONE ? Membership.WROTE_OUTSIDE : membership;
@@ -178,6 +184,41 @@ final class DirectSession extends Session {
             noteWrite(wrote);
         }
         return result;
+    }
+
+    private boolean hasJoined() {
+        return membership == Membership.JOINED || membership == Membership.MUST_REJOIN;
+    }
+
+    private boolean errorsWait() {
+        return probes && hasJoined() && hook.direct().getOrDefault(url, 0) >= REREAD_VERSION;
+    }
+
+    /**
+     * Runs a statement's steps inside a savepoint that the session knows. After unwrap(), the application can set another
+     * one between any two statements. A later rewind would destroy that, so treaty_rewind then lasts for one statement.
+     */
+    private Object withRewind(Kind kind, String name, Computation<Object, SQLException> steps) throws SQLException {
+        if (exposed) {
+            savepoints.loseTrack();
+        }
+        String command = errorsWait() && !postgres.autosaves() ? savepoints.prepare(kind, name) : null;
+        if (command == null) {
+            return steps.call();
+        }
+        try {
+            send(command);
+        } catch (SQLException e) {
+            savepoints.loseTrack();
+            throw e;
+        }
+        try {
+            return steps.call();
+        } finally {
+            if (exposed && !connection.isClosed() && !postgres.isAborted()) {
+                send(Savepoints.RELEASE_OWN);
+            }
+        }
     }
 
     /** Shows the xid to the deadlock detector without taking the snapshot; see capture/03_detector.sql. */
@@ -230,9 +271,8 @@ final class DirectSession extends Session {
             return call.call();
         } catch (SQLException e) {
             Map<String, Object> fields = Postgres.fieldsOf(e);
-            if (fields != null && !OTHER_CAUSE.matcher((String) fields.get("state")).lookingAt() && probes
-                    && membership == Membership.JOINED && !postgres.isIdle()
-                    && hook.direct().getOrDefault(url, 0) >= REREAD_VERSION) {
+            if (fields != null && !OTHER_CAUSE.matcher((String) fields.get("state")).lookingAt() && errorsWait()
+                    && !postgres.isIdle()) {
                 if (text != null) { // jsonb has no lone surrogate and no NUL
                     fields.put("statement", new String(text.source().getBytes(UTF_8), UTF_8).replace('\0', ' '));
                 }
@@ -336,7 +376,7 @@ final class DirectSession extends Session {
     /** Joins the context's global transaction, or says whether code without one may write. */
     private void enter(Context context, String begin) throws SQLException {
         String xid = context.scope().xid();
-        if (xid == null && membership != Membership.JOINED && membership != Membership.MUST_REJOIN) {
+        if (xid == null && !hasJoined()) {
             // "on" also stops the hidden writes of unbound code if the role is not strict.
             String mark = context.scope() == Scope.UNBOUND ? "on" : "off";
             local = context;
@@ -532,6 +572,7 @@ final class DirectSession extends Session {
         local = null;
         membership = Membership.NONE;
         hooked = false;
+        exposed = false;
         cursorLock = Lock.NONE;
         savepoints.clear();
         strictMark = null;
@@ -548,7 +589,7 @@ final class DirectSession extends Session {
     @Override
     void expose() throws SQLException {
         Context context = contextOf(new SqlText(List.of(), true, false));
-        savepoints.loseTrack();
+        exposed = true;
         boolean autocommit = postgres.isIdle() && connection.getAutoCommit();
         if (autocommit && context.scope().xid() != null) {
             throw new SQLException("refused: in the global transaction " + context.scope().xid() + ", writes through"

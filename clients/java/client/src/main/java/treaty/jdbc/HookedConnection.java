@@ -88,7 +88,9 @@ final class HookedConnection extends Forwarder {
                 return session instanceof DirectSession direct
                         ? direct.release(Savepoints.nameOf((Savepoint) arguments[0]), original) : original.call();
             case "setSavepoint":
-                return inner.getAutoCommit() ? original.call() : run(List.of("SAVEPOINT savepoint"), false, original);
+                boolean isUnusual = arguments != null && Savepoints.nameIn("SAVEPOINT \"" + arguments[0] + '"') == null;
+                return inner.getAutoCommit() ? original.call()
+                        : run(List.of(isUnusual ? "SAVEPOINT ?" : "SAVEPOINT savepoint"), false, original);
             case "setAutoCommit":
                 if ((Boolean) arguments[0] && session != null && session.isBusy() && !inner.getAutoCommit()) {
                     self.commit(); // the driver would commit past the hook

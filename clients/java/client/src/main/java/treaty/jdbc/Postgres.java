@@ -5,6 +5,7 @@ import java.sql.SQLException;
 import java.util.Map;
 import org.postgresql.core.BaseConnection;
 import org.postgresql.core.TransactionState;
+import org.postgresql.jdbc.AutoSave;
 import org.postgresql.util.PSQLException;
 import org.postgresql.util.ServerErrorMessage;
 import treaty.internal.Json;
@@ -32,6 +33,11 @@ final class Postgres {
 
     boolean backslashesEscape() {
         return !driver.getStandardConformingStrings();
+    }
+
+    /** The driver sets a savepoint before each statement, and rolls back to it after an error. */
+    boolean autosaves() {
+        return driver.getAutosave() == AutoSave.ALWAYS;
     }
 
     /** The driver chooses the size of each fetch itself. */

@@ -25,10 +25,13 @@ final class SavepointCasesTest {
     private static void check(String line) {
         List<String> parts = List.of(line.split(" \\| "));
         var savepoints = new Savepoints();
-        for (String sql : parts.subList(1, parts.size())) {
+        var sent = new StringBuilder();
+        for (String sql : parts.stream().skip(1).filter(part -> !part.startsWith("+")).toList()) {
             var text = new SqlText(List.of(sql), true, false);
+            String own = savepoints.prepare(text.kind(), text.savepoint());
+            sent.append(own == null ? "" : " | +" + own).append(" | ").append(sql);
             savepoints.note(text.kind(), text.savepoint());
         }
-        assertEquals(parts.get(0), Objects.requireNonNullElse(savepoints.rewind(), "nothing"), line);
+        assertEquals(line, Objects.requireNonNullElse(savepoints.rewind(), "nothing") + sent);
     }
 }

@@ -42,6 +42,10 @@ struct pg_connection {
 	bool in_block;
 	unsigned reads; /* of this group; see at_gate_take_reads() */
 	bool check_due; /* a portal was bound or run since the last check of them */
+	/* This group's error must wait for undecided rows, so the proxy ends the group itself. */
+	bool holds_errors;
+	struct buf
+		held_error; /* that ErrorResponse, until the session is at rest */
 	bool closing;
 	bool trip_is_new; /* see pg_trip_begin() */
 	/* A Parse whose Bind is next. It is not sent if the engine runs both. */
@@ -65,6 +69,8 @@ bool pg_login(struct pg_connection *c, const char *refusal);
 void pg_note_report(struct pg_connection *c, const struct pg_message *m);
 /* Copies the server's buffered replies to the client. */
 void pg_copy_replies(struct pg_connection *c);
+/* At rest: sends the held error, if there is one, or the conflict that takes its place. */
+void pg_release_error(struct pg_connection *c);
 /* Applies PG_ENDED and PG_RESET to the xid. */
 void pg_apply_events(struct pg_connection *c, unsigned events);
 /* Sends an error of the proxy, whose message is UTF-8. */

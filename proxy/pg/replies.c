@@ -3,6 +3,7 @@
 #include "proxy/pg/request.h"
 #include "proxy/refusals.h"
 #include "rm-agent/db/charset.h"
+#include "rm-agent/db/pg/pg.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -118,6 +119,32 @@ static bool send_verdict(struct pg_connection *c,
 	return true;
 }
 
+/* Keeps an error for pg_release_error(), if it must wait. */
+static bool hold_error(struct pg_connection *c, const struct pg_message *error)
+{
+	if (!c->holds_errors ||
+	    !bytes_equal(pg_find_field(error->body, 'V'), BYTES("ERROR")))
+		return false;
+	buf_put(&c->held_error, pg_message_bytes(error));
+	c->resting = c->intervened = true;
+	return pg_has_memory(c, buf_error(&c->held_error));
+}
+
+void pg_release_error(struct pg_connection *c)
+{
+	struct at_gate *gate = c->s->gate;
+	struct pg_message error;
+
+	if (pg_frame(buf_bytes(&c->held_error), &error) != PG_FRAME_WHOLE)
+		return;
+	(void)pg_trip_fail(c, pg_of(at_db(at_gate_engine(gate))), &error);
+	if (at_gate_error_stands(gate))
+		buf_put(&c->s->client.out, pg_message_bytes(&error));
+	else
+		pg_send_gate_error(c, BYTES(""));
+	buf_clear(&c->held_error);
+}
+
 /* Adjacent replies for the client are copied in one piece. Rows need not be whole, so
  * their size is not limited. */
 void pg_copy_replies(struct pg_connection *c)
@@ -151,7 +178,7 @@ void pg_copy_replies(struct pg_connection *c)
 							at - copied });
 				copied = at;
 				if (send_audit_refusal(c, &m) ||
-				    send_verdict(c, &m))
+				    send_verdict(c, &m) || hold_error(c, &m))
 					events = 0;
 			}
 			c->server_left = m.size;

@@ -103,6 +103,7 @@ void pg_end_group(struct pg_connection *c)
 			pg_apply_events(c, 0);
 	}
 	c->intervened = c->in_batch = c->owes_ready = t->skipping = false;
+	c->holds_errors = false;
 	if (c->closing)
 		return;
 	if (!t->implicit) {
@@ -207,6 +208,8 @@ bool pg_route_text(struct pg_connection *c, struct bytes sql,
 		c->in_batch = true;
 	}
 	c->in_batch |= at_gate_holds_batch(gate);
+	c->holds_errors |=
+		judged && *route == AT_ROUTE_PASS && at_gate_holds_errors(gate);
 	if (*route == AT_ROUTE_REFUSE)
 		pg_send_gate_error(c, sql);
 	return true;
@@ -257,7 +260,8 @@ static enum pg_step forward_query(struct pg_connection *c,
 				  const struct pg_effect *effect)
 {
 	struct pg_names *names = &c->tracker.names;
-	struct pg_sent sent = { .hidden = c->in_batch || c->tracker.implicit };
+	struct pg_sent sent = { .hidden = c->in_batch || c->holds_errors ||
+					  c->tracker.implicit };
 	enum pg_step step;
 	struct bytes check;
 	const bool checks = !sent.hidden && reads_need_check(c, &check);
@@ -345,7 +349,7 @@ static enum pg_step handle_sync(struct pg_connection *c,
 	if (c->tracker.copy_in)
 		return pg_forward(c, m, (struct pg_sent){ 0 });
 	check_portals(c);
-	if (c->in_batch || c->tracker.implicit ||
+	if (c->in_batch || c->holds_errors || c->tracker.implicit ||
 	    (c->intervened && pg_at_rest(c))) {
 		if (!pg_at_rest(c))
 			return PG_STEP_REST;

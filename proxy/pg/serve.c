@@ -50,6 +50,7 @@ static bool must_wait(struct pg_connection *c, uint8_t type)
 	    !pg_at_rest(c))
 		return true;
 	c->resting = false;
+	pg_release_error(c);
 	if (c->owes_ready)
 		pg_end_group(c);
 	return false;
@@ -169,6 +170,7 @@ static void pg_serve(struct session *s)
 
 	if (pg_tracker_init(&c.tracker, &mem_heap) != OK)
 		return;
+	buf_init(&c.held_error, &mem_heap);
 	if (pg_login(&c, NULL) &&
 	    pg_has_memory(&c, session_open_gate(s, pg_open_db, &c)))
 		serve_requests(&c);
@@ -176,6 +178,7 @@ static void pg_serve(struct session *s)
 	c.closing = true;
 	session_close_gate(s);
 	pg_statement_release(c.held);
+	buf_fini(&c.held_error);
 	pg_tracker_fini(&c.tracker);
 }
 

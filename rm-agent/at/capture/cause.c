@@ -13,8 +13,8 @@
 static const char letters[CAUSE_FIELDS + 1] = "CstnDWM";
 static const char after_error[] =
 	"SELECT treaty_at.after_error(pg_catalog.json_object("
-	"'{state,schema,table,constraint,detail,context,message,age_ms}',"
-	" ARRAY[$1, $2, $3, $4, $5, $6, $7, $8]::pg_catalog.text[])::pg_catalog.text)::pg_catalog.text";
+	"'{state,schema,table,constraint,detail,context,message,age_ms,statement}',"
+	" ARRAY[$1, $2, $3, $4, $5, $6, $7, $8, $9]::pg_catalog.text[])::pg_catalog.text)::pg_catalog.text";
 
 static bool has_class(const char *sqlstate, const char *const *classes)
 {
@@ -56,6 +56,17 @@ static void put_rewind(struct buf *sql, const struct local *l)
 	buf_put_char(sql, '"');
 }
 
+int cause_prepare(struct treaty_at *at)
+{
+	int rc;
+
+	if (at->local.n_saves > 0 || !at->local.saved_outside)
+		return OK;
+	rc = at_db_code(at, db_command(at->db, "SAVEPOINT treaty_rewind"),
+			"setting a savepoint");
+	return rc == OK ? local_savepoint(at, BYTES("treaty_rewind")) : rc;
+}
+
 bool cause_rewind(struct treaty_at *at, struct cause *out)
 {
 	const struct local *l = &at->local;
@@ -88,7 +99,7 @@ bool cause_await(struct treaty_at *at, const struct cause *error,
 		 const struct at_run *run, struct bytes text, uint64_t sent_us,
 		 int *rc)
 {
-	struct value params[CAUSE_FIELDS + 1];
+	struct value params[CAUSE_FIELDS + 2];
 	const struct db_stmt stmt = { .sql = bytes_of(after_error),
 				      .params = params,
 				      .n_params = ARRAY_LEN(params) };
@@ -99,6 +110,8 @@ bool cause_await(struct treaty_at *at, const struct cause *error,
 	(void)snprintf(age, sizeof age, "%llue-3",
 		       (unsigned long long)(clock_us() - sent_us));
 	params[CAUSE_FIELDS] = (struct value){ VALUE_TEXT, bytes_of(age) };
+	params[CAUSE_FIELDS + 1] =
+		(struct value){ text.len > 0 ? VALUE_TEXT : VALUE_NULL, text };
 	*rc = db_exec(at->db, &stmt, &at->call_arena, &none);
 	if (*rc == OK && run)
 		*rc = probe_again(at, run, text);

@@ -14,6 +14,10 @@ struct cause {
 	struct value fields[CAUSE_FIELDS];
 };
 
+/* Call after the join and before a statement. If the innermost savepoint is one that the engine
+ * has not seen, this sets another to rewind to. Fails as at_fail(). */
+int cause_prepare(struct treaty_at *at);
+
 /* If an undecided change can have caused the server's last error, this saves it, and takes the
  * aborted local transaction back to where it has fallen. After true, the caller must join, and
  * then call cause_await() or db_abort(). */

@@ -75,21 +75,26 @@ static bool is_true(const struct db_result *r)
 	return bytes_equal(db_value(r, 0, 0).data, BYTES("true"));
 }
 
-/* `plan` is empty if the text has none. Codes as db_exec(). */
+#define BEFORE_CODE                                                            \
+	"treaty_at.before_read(pg_catalog.json_build_array(pg_catalog.json_build_object('Call', $1::pg_catalog.text))::pg_catalog.text)"
+
+/* `plan` is empty if the text has none. Capture then finds its routines in the text. Codes as
+ * db_exec(). */
 static int before_read(struct treaty_at *at, struct bytes text,
 		       struct bytes plan, struct db_result *out)
 {
-	const bool is_code = runs_code(text);
-	const struct value param = { is_code || plan.len > 0 ? VALUE_TEXT
-							     : VALUE_NULL,
-				     is_code ? text : plan };
-	const struct db_stmt wait = {
-		.sql = is_code ? BYTES("SELECT treaty_at.before_read(pg_catalog.json_build_array(pg_catalog.json_build_object('Call', $1::pg_catalog.text))::pg_catalog.text)::pg_catalog.text")
-			       : BYTES("SELECT treaty_at.before_read($1)::pg_catalog.text"),
-		.params = &param,
-		.n_params = 1
-	};
+	const struct value param = { VALUE_TEXT, plan.len > 0 ? plan : text };
+	struct db_stmt wait = { .params = &param, .n_params = 1 };
 
+	if (plan.len > 0)
+		wait.sql = BYTES(
+			"SELECT treaty_at.before_read($1)::pg_catalog.text");
+	else if (runs_code(text))
+		wait.sql = BYTES("SELECT " BEFORE_CODE "::pg_catalog.text");
+	else
+		wait.sql = BYTES(
+			"SELECT (treaty_at.before_read(NULL) OR due)::pg_catalog.text"
+			" FROM " BEFORE_CODE " due");
 	return db_exec(at->db, &wait, &at->call_arena, out);
 }
 
@@ -116,10 +121,11 @@ int probe_again(struct treaty_at *at, const struct at_run *run,
 				      .params = run->params,
 				      .n_params = run->n_params };
 	struct db_result r = { 0 };
-	const int rc = has_plan(text)
-			       ? db_exec(at->db, &stmt, &at->call_arena, &r)
-			       : OK;
+	int rc;
 
+	if (!probe_is_needed(text))
+		return OK;
+	rc = has_plan(text) ? db_exec(at->db, &stmt, &at->call_arena, &r) : OK;
 	return rc == OK ? before_read(at, text, plan_in(&r), &r) : rc;
 }
 

@@ -369,8 +369,14 @@ static void read_holder(struct treaty_at *at, char out[XID_LEN_MAX + 1])
 	(void)snprintf(out, XID_LEN_MAX + 1, "%.*s", SPAN(xid));
 }
 
+static bool errors_wait(struct treaty_at *at)
+{
+	return at->link.current(at->link.ctx) && at->local.capture.probes &&
+	       capture_state_of(at->resource, false).version >= REREAD_VERSION;
+}
+
 /* After the error `rc` of a statement that was sent at `sent_us`: waits for the undecided changes
- * that may have caused it. Returns that code if the error stands. `run` is NULL for a seal alone. */
+ * that may have caused it. Returns that code if the error stands. `run` is NULL for a seal or a COPY. */
 static int await_causes(struct treaty_at *at, struct at_run *run,
 			struct bytes text, uint32_t wait_ms, uint64_t sent_us,
 			int rc)
@@ -380,9 +386,7 @@ static int await_causes(struct treaty_at *at, struct at_run *run,
 	struct cause error;
 	int failure;
 
-	if (rc == OK || !tx || !at->local.capture.probes ||
-	    capture_state_of(at->resource, false).version < REREAD_VERSION ||
-	    !cause_rewind(at, &error))
+	if (rc == OK || !errors_wait(at) || !cause_rewind(at, &error))
 		return rc;
 	at->local.capture.is_current = false;
 	failure = add_join(at, tx, wait_ms, a.stmts, &a.n);
@@ -551,6 +555,8 @@ static int try_in_transaction(struct treaty_at *at, struct at_run *run,
 				       &a.n);
 	if (rc == OK && tx && !copies)
 		rc = add_probes(at, run, whole_text(script), after, &a);
+	if (rc == OK && errors_wait(at))
+		rc = cause_prepare(at);
 	if (rc != OK)
 		return rc;
 	asks_to_reread &= a.n_behind > 0;
@@ -826,7 +832,15 @@ int capture_admit(struct treaty_at *at, const struct sql_script *script)
 		local_note_write(at);
 	if (rc == OK && tx && !reads && !l->capture.wrote)
 		rc = announce(at, tx);
-	return rc;
+	l->capture.admitted_us = !reads && errors_wait(at) ? clock_us() : 0;
+	return rc == OK && l->capture.admitted_us ? cause_prepare(at) : rc;
+}
+
+bool capture_error_stands(struct treaty_at *at)
+{
+	/* No wait fails with this code. */
+	return await_causes(at, NULL, BYTES(""), at_lock_wait_ms(at),
+			    at->local.capture.admitted_us, E_AGAIN) == E_AGAIN;
 }
 
 /* ---- the commit ---- */

@@ -42,6 +42,10 @@ bool capture_may_pass(struct treaty_at *at, const struct sql_script *script,
 MUST_CHECK int capture_admit(struct treaty_at *at,
 			     const struct sql_script *script);
 
+/* After that text has failed with db_error(): waits for the undecided changes that may have
+ * caused it. False if another error takes its place, as after at_fail(). */
+bool capture_error_stands(struct treaty_at *at);
+
 /* As local_finish(). */
 MUST_CHECK int capture_commit(struct treaty_at *at, struct at_run *run);
 

@@ -722,6 +722,17 @@ void at_gate_implicit(struct at_gate *g)
 		g->implicit = true;
 }
 
+bool at_gate_holds_errors(struct at_gate *g)
+{
+	return g->at && g->tx && g->at->local.capture.admitted_us;
+}
+
+bool at_gate_error_stands(struct at_gate *g)
+{
+	arena_reset(&g->at->call_arena);
+	return capture_error_stands(g->at);
+}
+
 bool at_gate_holds_batch(struct at_gate *g)
 {
 	return g->at && local_is_batch(g->at);

@@ -145,6 +145,13 @@ bool at_gate_explains_cancel(struct at_gate *g);
  * transaction open. at_end_batch() commits it, once a text has been routed. */
 void at_gate_implicit(struct at_gate *g);
 
+/* PostgreSQL, after AT_ROUTE_PASS: whether an undecided row can make that text fail, as it can a
+ * COPY FROM. The client must then get no error before at_gate_error_stands(). */
+bool at_gate_holds_errors(struct at_gate *g);
+/* Call it at rest, with that error in db_error(). It waits for those rows, and leaves the
+ * transaction failed. False: answer with at_gate_error() instead. */
+bool at_gate_error_stands(struct at_gate *g);
+
 /* Whether at_end_batch() is due. Under capture, a text that passes may have begun a batch. */
 bool at_gate_holds_batch(struct at_gate *g);
 

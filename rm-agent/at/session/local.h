@@ -54,6 +54,8 @@ struct capture_local {
 	bool hooked; /* and the extension's hook active, so no probe or wait is sent */
 	enum row_locks cursors; /* of those that it has declared */
 	enum row_locks copied;  /* of a COPY, whose wait is due at the commit */
+	/* When capture_admit() has passed its last text, or 0 if no error of that must wait. */
+	uint64_t admitted_us;
 };
 
 struct local {

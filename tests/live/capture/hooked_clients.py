@@ -12,7 +12,7 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
@@ -280,8 +280,50 @@ def test_an_error_keeps_a_savepoint_from_before_the_xid(w: Any) -> None:
         run(session, "BEGIN", "SAVEPOINT a")
         xid = s.begin(session)
         check_equal("the error", session.attempt("INSERT INTO item VALUES (1)").state, "23505")
-        run(session, "ROLLBACK TO a", "ROLLBACK")
+        run(session, "ROLLBACK TO a")
+        for decision, state in ("commit", "23505"), ("rollback", "40001"):
+            attempt = partial(session.attempt, "UPDATE card SET code = 7 WHERE id = 2")
+            check_equal(decision, race(s, "UPDATE card SET code = 7 WHERE id = 1", attempt, decision).state, state)
+            run(session, "ROLLBACK TO a")
+        run(session, "UPDATE item SET n = 9 WHERE id = 3", "RELEASE a", "UPDATE item SET n = 9 WHERE id = 2", "COMMIT")
+    check_equal("the writes", s.db.root.sql("SELECT count(*) FROM item WHERE n = 9"), "2")
     w.finish(xid, "rollback")
+    check_equal("their rollback", s.db.root.sql("SELECT count(*) FROM item WHERE n = 9"), "0")
+
+
+def copy(session: Session, is_extended: bool, rows: bytes) -> Answer:
+    """Sends the messages that libpq does."""
+    text = "COPY card (id, code) FROM STDIN"
+    session.socket.sendall(pg_wire.run(text) + pg_wire.SYNC if is_extended else pg_wire.query(text))
+    session.read("G")
+    return Answer(session.send(pg_wire.message("d", rows) + pg_wire.message("c") + pg_wire.SYNC * is_extended))
+
+
+def check_copy_waits(s: Setup) -> None:
+    with closing(Session(s.db.proxied)) as session:
+        for is_extended, before, (decision, state) in itertools.product(
+            (False, True), ((), ("BEGIN", "SAVEPOINT a")), (("commit", "23505"), ("rollback", "40001"))
+        ):
+            xid = s.begin(session)
+            run(session, *before)
+            attempt = partial(copy, session, is_extended, b"8\t7\n")
+            answer = race(s, "UPDATE card SET code = 7 WHERE id = 1", attempt, decision)
+            check_equal(f"extended: {is_extended}, {before}, {decision}", answer.state, state)
+            if before:
+                check_equal("the aborted transaction", session.attempt("SELECT 1").state, "25P02")
+                run(session, "ROLLBACK TO a")
+            check_equal("bad data", copy(session, is_extended, b"x\t8\n" * 200_000).state, "22P02")
+            run(session, *["ROLLBACK TO a"] * bool(before))
+            check_equal("good data", copy(session, is_extended, b"8\t8\n").tag, "COPY 1")
+            run(session, *["COMMIT"] * bool(before))
+            check_equal("its row", s.db.root.sql("SELECT code FROM card WHERE id = 8"), "8")
+            s.w.finish(xid, "rollback")
+
+
+def test_the_error_of_a_copy_waits_in_the_proxy(w: Any) -> None:
+    check_copy_waits(s := setup_of(w))
+    with probing(s):
+        check_copy_waits(s)
 
 
 if __name__ == "__main__":

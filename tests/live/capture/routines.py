@@ -260,7 +260,9 @@ def test_a_temporary_function_or_a_query_in_a_string_is_the_only_routine(w):
         answer = impatiently(session, is_native, "SELECT query_to_xml('TABLE account', true, true, '')")[1]
         check("query_to_xml() waits", is_conflict(answer), vars(answer))
         for table in "other", "account":
-            session.sql("DROP FUNCTION IF EXISTS pg_temp.f;" + function("pg_temp.f()", f"PERFORM FROM {table}; RETURN 1"))
+            session.sql(
+                "DROP FUNCTION IF EXISTS pg_temp.f;" + function("pg_temp.f()", f"PERFORM FROM {table}; RETURN 1")
+            )
             answer = impatiently(session, is_native, "SELECT pg_temp.f()")[1]
             check_equal(f"whether its read of {table} waits", is_conflict(answer), table == "account")
 

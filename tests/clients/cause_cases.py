@@ -1,6 +1,7 @@
 """A statement's error counts only once the holders that may have caused it have committed."""
 
 import json
+import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import cache
 from itertools import chain
@@ -66,6 +67,29 @@ def an_error_waits_for_a_holder_that_came_after_the_probe(s: Service, hook: str)
         same((local, decision, error), (local, decision, expected(local, decision, "22012")))
 
 
+@pooled_case
+def an_error_waits_where_no_plan_shows_its_row(s: Service, hook: str) -> None:
+    """Capture gets the text, so its comment has the characters that could end a literal or be taken for a mark."""
+    comment = '/* it\'s \\ "é" $1 $$ */'
+    upsert = f"INSERT INTO items AS i VALUES (?, 1) {comment} ON CONFLICT (id) DO UPDATE SET n = 10 / i.n RETURNING 'x'"
+    update = f"UPDATE items SET n = 10 / n {comment} WHERE id = ? RETURNING 'x'"
+    kinds = ["upsert", "batch"] + ["several"] * ("asyncpg" not in hook)  # asyncpg prepares each text
+    for decision in "rollback", "commit":
+        for kind in kinds:
+            time.sleep(0.1)  # without a plan, any rollback in the table counts for so long
+            p = unique()
+            s.world.admin(f"INSERT INTO items VALUES ('{p}', 1)")
+            query = {"do": "query", "hook": hook, "local": "commit", "values": [["text", p]]}
+            several = f"SELECT 7 % 4 -- why?\n; UPDATE items SET n = 10 / n {comment} WHERE id = '{p}'"
+            step = {
+                "upsert": query | {"text": upsert},
+                "several": sql(hook, "commit", several),
+                "batch": query | {"text": update, "batch": 101},
+            }[kind]
+            error = error_of(s, f"UPDATE items SET n = 0 WHERE id = '{p}'", step, decision)
+            same((kind, decision, error), (kind, decision, expected("commit", decision, "22012")))
+
+
 @direct_case
 def an_error_waits_inside_a_savepoint(s: Service, hook: str) -> None:
     p = unique()
@@ -82,7 +106,8 @@ def an_error_waits_when_set_constraints_raises_it(s: Service, hook: str) -> None
         s.world.admin(f"INSERT INTO deferred VALUES ('{p}')")
         rename = f"UPDATE deferred SET id = '{p}b' WHERE id = '{p}'"
         step = sql(hook, "commit", 'SAVEPOINT "é"', rename, 'RELEASE "é"', "SET CONSTRAINTS ALL IMMEDIATE")
-        same(error_of(s, f"INSERT INTO deferred VALUES ('{p}b')", step, decision), expected("commit", decision, "23505"))
+        error = error_of(s, f"INSERT INTO deferred VALUES ('{p}b')", step, decision)
+        same(error, expected("commit", decision, "23505"))
 
 
 @direct_case

@@ -17,12 +17,23 @@ SCHEMA = [
     "CREATE TABLE quiet (id text PRIMARY KEY, n int)",  # for code that waits for all rows of a table
     "CREATE TABLE postponed (id text)",
     "CREATE FUNCTION put(id text) RETURNS int LANGUAGE sql AS 'INSERT INTO items (id) VALUES ($1) RETURNING n'",
+    (
+        "CREATE FUNCTION rename_item(old text, new text) RETURNS int LANGUAGE sql"
+        " AS 'UPDATE items SET id = $2 WHERE id = $1 RETURNING n'"
+    ),
     "CREATE PROCEDURE store(id text) LANGUAGE sql AS 'INSERT INTO items (id) VALUES ($1)'",
     "CREATE FUNCTION put_new() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM put(NEW.id); RETURN NULL; END'",
     (
         "CREATE CONSTRAINT TRIGGER put AFTER INSERT ON postponed DEFERRABLE INITIALLY DEFERRED"
         " FOR EACH ROW EXECUTE FUNCTION put_new()"
     ),
+    # A row here renames the item ID-old to ID. An INSERT into items would wait for a duplicate before it could fail.
+    "CREATE TABLE renames (id text)",
+    (
+        "CREATE FUNCTION rename_old() RETURNS trigger LANGUAGE plpgsql"
+        " AS $$BEGIN PERFORM rename_item(NEW.id || '-old', NEW.id); RETURN NEW; END$$"
+    ),
+    "CREATE TRIGGER rename BEFORE INSERT ON renames FOR EACH ROW EXECUTE FUNCTION rename_old()",
     f"CREATE FUNCTION gate() RETURNS int LANGUAGE sql AS 'SELECT pg_advisory_xact_lock_shared({GATE}); SELECT 0'",
     "CREATE VIEW locked_items AS SELECT * FROM items FOR UPDATE",
     "CREATE VIEW gated AS SELECT gate()",

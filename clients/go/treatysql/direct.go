@@ -1,6 +1,7 @@
 package treatysql
 
 import (
+	"cmp"
 	"context"
 	"database/sql/driver"
 	"errors"
@@ -185,6 +186,7 @@ func unpreparedMode(inner driver.Conn) []driver.NamedValue {
 type copyStmt struct {
 	*stmt
 	statement *scope.Statement
+	rowErr    error // a row's Exec has ended the statement with it
 }
 
 func (c *conn) startCopy(ctx context.Context, query string) (driver.Stmt, error) {
@@ -194,30 +196,40 @@ func (c *conn) startCopy(ctx context.Context, query string) (driver.Stmt, error)
 	}
 	s, err := c.prepare(ctx, query)
 	if err != nil {
-		return nil, copyStmt{&stmt{conn: c}, st}.finish(err)
+		return nil, (&copyStmt{stmt: &stmt{conn: c}, statement: st}).finish(err)
 	}
-	return copyStmt{s, st}, nil
+	return &copyStmt{stmt: s, statement: st}, nil
 }
 
-func (s copyStmt) finish(err error) error {
-	_, err = s.statement.Finish(ownConn{conn: s.conn}, true, false, err)
-	s.statement.Scope().NoteResult(scope.Issue(nil, "COPY FROM STDIN"), err)
+// finish ends the statement, unless it has ended. A later Close must not pass for a repeat that has succeeded.
+func (s *copyStmt) finish(err error) error {
+	if st := s.statement; st != nil {
+		s.statement = nil
+		_, err = st.Finish(ownConn{conn: s.conn}, true, false, err)
+		st.Scope().NoteResult(scope.Issue(nil, "COPY FROM STDIN"), err)
+	}
 	return err
 }
 
-func (s copyStmt) ExecContext(ctx context.Context, args []driver.NamedValue) (driver.Result, error) {
+func (s *copyStmt) ExecContext(ctx context.Context, args []driver.NamedValue) (driver.Result, error) {
+	if s.rowErr != nil {
+		return nil, s.rowErr
+	}
 	result, err := s.exec(handled(ctx), args)
-	if len(args) == 0 {
+	// A row's Exec reports the server's error for an earlier row, which has ended the COPY.
+	if len(args) == 0 || scope.SQLState(err) != "" {
 		if err != nil {
 			_ = s.Stmt.Close() // after an early error, the COPY still occupies the connection
 		}
-		err = s.finish(err)
+		if err = s.finish(err); len(args) > 0 {
+			s.rowErr = err
+		}
 	}
 	return result, err
 }
 
-func (s copyStmt) QueryContext(context.Context, []driver.NamedValue) (driver.Rows, error) {
+func (s *copyStmt) QueryContext(context.Context, []driver.NamedValue) (driver.Rows, error) {
 	return nil, errors.New("treaty: COPY FROM STDIN returns no rows; use Exec")
 }
 
-func (s copyStmt) Close() error { return s.finish(s.Stmt.Close()) }
+func (s *copyStmt) Close() error { return cmp.Or(s.rowErr, s.finish(s.Stmt.Close())) }

@@ -27,7 +27,7 @@ import type { Finish, Scope } from './scope.js';
 
 /** One connection of a driver. Errors from the server have its `code`, `hint` and `severity`. */
 export interface Wire {
-	/** `busy` until the server has answered everything. A statement that timed out, or a failed stream, reports its error earlier. */
+	/** `busy` until the server has answered everything. A statement that timed out, or a custom submittable, reports its error earlier. */
 	readonly status: 'idle' | 'open' | 'failed' | 'busy' | 'lost';
 	readonly database: string | undefined;
 	/** Resolves once the status is not `busy`. */
@@ -267,7 +267,7 @@ export class DirectSession {
 			else if (issued.xid !== undefined && (!explicit || (issued.text.chains && !failure)))
 				this.#local ??= { xid: issued.xid, joined: false };
 		};
-		// After a timeout the server may take any time, and a failed stream ends only once it has its error.
+		// After a timeout the server may take any time, and a custom submittable may end only once it has its error.
 		const early = this.wire.status === 'busy';
 		if (!early) await settle();
 		issued.finish(failure);
@@ -474,6 +474,12 @@ export class DirectSession {
 			// An error of the seal ends all savepoints.
 			const { rewind } = (!local.ending && local.savepoints) || new Savepoints();
 			const fields = this.#errorsWait && fieldsOf(error);
+			if (fields && this.wire.status === 'busy') {
+				const refusal = unsupported(
+					`a custom submittable has failed in ${xid}, and the hook cannot check whether an undecided row has caused that; use a query, pg-cursor or pg-copy-streams`,
+				);
+				throw Object.assign(refusal, { cause: error });
+			}
 			if (!fields || !rewind || this.wire.status !== 'failed') throw error;
 			const { doomed } = local;
 			local.doomed = new Error('the wait after an SQL error was interrupted, so the local transaction is rolled back');
@@ -489,7 +495,8 @@ export class DirectSession {
 				});
 				await this.wire.query('SELECT treaty_at.after_error($1)', [report]);
 				const scans = statement && scansOf(statement.sql);
-				if (statement && (scans === 'plan' || scans === 'code')) await this.#probe(statement.sql, scans, statement.call);
+				if (statement && (scans === 'plan' || scans === 'code'))
+					await this.#probe(statement.sql, scans, statement.call);
 				await this.wire.query('SELECT treaty_at.fail_again()');
 			} catch (failure) {
 				if (this.wire.status === 'failed') local.doomed = doomed;

@@ -1,6 +1,6 @@
 // Adapts a Client of node-pg and its queries to the state machine of direct.ts.
 import type { EventEmitter } from 'node:events';
-import { Readable, Writable } from 'node:stream';
+import { Readable, Stream, Writable } from 'node:stream';
 import type { Call, Wait, Wire } from './direct.js';
 import { hasMethod, requireMembers, unsupportedDriver } from './hook.js';
 import type { BoundText } from './probes/values.js';
@@ -154,6 +154,8 @@ export class PgCall implements Call {
 	#attempt: { resolve(tag: string): void; reject(error: Error): void; tag: string } | undefined;
 	#sent = false;
 	#rowsSeen = false;
+	/** The server has failed the cursor, and the call has sent the Sync in its place. */
+	#hasSynced = false;
 	#delivered: { error: Error | undefined } | undefined;
 	#onDelivery: Callback[] = [];
 	readonly #fail: (error: Error, connection: unknown) => void;
@@ -208,6 +210,10 @@ export class PgCall implements Call {
 		return this.query instanceof this.wire.client.constructor.Query && !this.query.rows;
 	}
 
+	get #isCopy(): boolean {
+		return this.query instanceof Stream && /\bCOPY\b/i.test(this.query.text ?? '');
+	}
+
 	async send(wait?: Wait): Promise<string | undefined> {
 		const { query, wire } = this;
 		if (this.isAbandoned()) return undefined;
@@ -226,7 +232,8 @@ export class PgCall implements Call {
 				wire.submit(query);
 			});
 		} catch (error) {
-			if (this.#isPlain) await wire.afterError(error);
+			// The server will report its status, except perhaps after a custom submittable.
+			if (this.#isPlain || this.#cursor || this.#isCopy) await wire.afterError(error);
 			throw error;
 		} finally {
 			query.callback?.(); // stops the timer
@@ -295,6 +302,11 @@ export class PgCall implements Call {
 			) {
 				delete query.rows;
 				connection.sync();
+			} else if (attempt && this.#cursor && this.#cursor.state !== 'done' && 'severity' in error) {
+				// A Cursor sends its Sync as it reports the error, which must wait first. In this state it sends nothing.
+				this.#cursor.state = 'initialized';
+				this.#hasSynced = true;
+				connection.sync();
 			}
 			attempt?.reject(error);
 		});
@@ -351,7 +363,7 @@ export class PgCall implements Call {
 				if (this.#delivered) return resolve();
 				this.detached = true;
 				this.#onDelivery.push((error) => (error ? reject(error) : resolve()));
-				close(() => undefined);
+				if (!this.#hasSynced) close(() => undefined);
 			});
 			return callback
 				? void closed.then(

@@ -302,6 +302,20 @@ function isFatal(error: unknown): boolean {
 	return severity === 'FATAL' || /^(?:CONNECTION_|ECONN|EPIPE|ETIMEDOUT)/.test(String(code));
 }
 
+/** Makes each error of a COPY end its stream, where `finished()` finds it. */
+function keepStreamErrors(query: Query): void {
+	const resolve = query.resolve.bind(query);
+	query.resolve = (stream) => {
+		if (stream instanceof Readable || stream instanceof Writable) {
+			// The error can come in the same packet as the stream, and would be uncaught.
+			stream.on('error', () => undefined);
+			// Version 3 tells only the query of an error that follows the end of the data.
+			query.reject = (error) => void stream.destroy(error as Error);
+		}
+		resolve(stream);
+	};
+}
+
 const cancelled = () => driverError('57014', 'canceling statement due to user request');
 
 /** The rows of a locking statement, in the form that the application has asked for. */
@@ -379,6 +393,7 @@ export class PostgresCall implements Call {
 			attempt.forEachFn = (row, result) => (wait ? held.rows.push([row, result]) : this.#giveRow(row, result));
 		if (query.cursorFn)
 			attempt.cursorFn = (rows) => (wait ? void held.pages.push(rows) : (lastPage = this.#givePage(rows)));
+		if (query.streaming) keepStreamErrors(attempt);
 		const run = async () => {
 			const result = await wire.execute((this.#attempt = attempt)).finally(() => (this.#attempt = undefined));
 			if (wait && result instanceof Readable && !(result instanceof Writable)) held.chunks = await result.toArray();

@@ -28,6 +28,7 @@ type hook struct {
 	exec     execFunc
 	query    queryFunc
 	begin    func(ctx context.Context, work func(execFunc, queryFunc) error) error
+	pool     *pgxpool.Pool // nil unless the driver has batches
 }
 
 func (h hook) transact(ctx context.Context, work func(execFunc) error) error {
@@ -132,13 +133,13 @@ func sqlHook(database string, db *sql.DB) hook {
 			return err
 		}
 		return tx.Commit()
-	}}
+	}, nil}
 }
 
 func pgxHook(pool *pgxpool.Pool) hook {
 	return hook{"postgresql", execOf(pool.Exec), queryOf(pool.QueryRow), func(ctx context.Context, work func(execFunc, queryFunc) error) error {
 		return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error { return work(execOf(tx.Exec), queryOf(tx.QueryRow)) })
-	}}
+	}, pool}
 }
 
 func gormHook(database string, db *gorm.DB) hook {
@@ -147,5 +148,5 @@ func gormHook(database string, db *gorm.DB) hook {
 	}
 	return hook{database, exec(db), queryOf(db.ConnPool.QueryRowContext), func(ctx context.Context, work func(execFunc, queryFunc) error) error {
 		return db.WithContext(ctx).Transaction(func(tx *gorm.DB) error { return work(exec(tx), queryOf(tx.Statement.ConnPool.QueryRowContext)) })
-	}}
+	}, nil}
 }

@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 )
 
 type rowScanner interface{ Scan(...any) error }
@@ -34,7 +36,16 @@ func (h hook) runQuery(ctx context.Context, s step) (result string, err error) {
 		}
 	}
 	work := func(_ execFunc, query queryFunc) error { return query(ctx, text, values...).Scan(&result) }
-	if s.Local == "auto" {
+	if s.Batch > 0 && h.pool != nil {
+		batch := &pgx.Batch{}
+		for range s.Batch {
+			batch.Queue(text, values...)
+		}
+		if s.Local == "auto" {
+			return "", h.pool.SendBatch(ctx, batch).Close()
+		}
+		err = pgx.BeginFunc(ctx, h.pool, func(tx pgx.Tx) error { return tx.SendBatch(ctx, batch).Close() })
+	} else if s.Local == "auto" {
 		err = work(h.exec, h.query)
 	} else {
 		err = h.begin(ctx, work)

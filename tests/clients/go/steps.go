@@ -25,6 +25,7 @@ type step struct {
 	Checks         bool
 	New            bool
 	Attempts       int
+	Batch          int
 	CancelMS       time.Duration `json:"cancel_ms"`
 	Steps          []step
 	Statements     []string

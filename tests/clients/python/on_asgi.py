@@ -35,6 +35,8 @@ def psycopg_hook(pool):
     async def run(statements, local, values=None):
         async with pool.connection() as db:
             await db.set_autocommit(local == "auto")
+            if isinstance(values, list):
+                return await db.cursor().executemany(*statements, values)
             for statement in statements:
                 with steps.allowing(statement):
                     cursor = await db.execute(statement, values)
@@ -57,7 +59,7 @@ def sqlalchemy_hook(db, driver):
                     result = await connection.execute(steps.clause_of(statement), values)
             if local == "commit":
                 await connection.commit()
-            return None if values is None else result.scalar()
+            return result.scalar() if isinstance(values, dict) else None
 
     return db, run
 

@@ -63,6 +63,9 @@ workers = ThreadPoolExecutor(2)
 
 def execute(db, sql, values=None):
     with db.cursor() as cursor:
+        if isinstance(values, list):
+            cursor.executemany(sql, values)
+            return None
         cursor.execute(sql, values)
         return None if values is None else cursor.fetchone()[0]
 

@@ -30,6 +30,8 @@ def psycopg_hook():
     def run(statements, local, values=None):
         with pool.connection() as db:
             db.autocommit = local == "auto"
+            if isinstance(values, list):
+                return db.cursor().executemany(*statements, values)
             for statement in statements:
                 with allowing(statement):
                     cursor = db.execute(statement, values)

@@ -46,6 +46,22 @@ class PlainReads(direct_test.LockingReads):
 
         on_each_hook("auto")(check)(self)
 
+    def test_an_error_waits_in_a_savepoint_from_before_the_block(self) -> None:
+        def check(case: Any, db: Db) -> None:
+            def rename() -> None:
+                try:
+                    db.execute(f"UPDATE items SET id = '{self.p}new' WHERE id = '{self.p}7'")
+                finally:
+                    db.execute("ROLLBACK TO earlier")
+                    db.execute("ROLLBACK")
+
+            treaty.bind(self.holder)(db.execute)(f"INSERT INTO items (id) VALUES ('{self.p}new')")
+            db.execute("BEGIN")
+            db.execute("SAVEPOINT earlier")
+            self.assertTrue(self.conflicts(rename))
+
+        on_each_hook("auto")(check)(self)
+
     def test_closing_djangos_held_cursor_keeps_the_conflict(self) -> None:
         def declare() -> None:  # as QuerySet.iterator() in autocommit
             with closing(direct_test.connections["direct"].chunked_cursor()) as cursor:
@@ -70,6 +86,19 @@ class PlainReads(direct_test.LockingReads):
                     for row, waits in ("7", False), ("150", True):
                         self.assertEqual(self.conflicts(partial(read, *way, row)), waits)
                         self.assertEqual(self.conflicts(db.pipeline()(partial(read, *way, row))), waits)
+
+        def test_the_error_of_a_read_that_shares_a_pipeline_with_its_probe_waits(self) -> None:
+            read = "SELECT 10 / (1000 - n) FROM items WHERE id = %s"
+            with treaty.psycopg.Connection.connect(DIRECT, autocommit=True) as db:
+                for row in "1", "2", "3", "150":  # the probe is compiled at the third use
+                    self.assertEqual(self.conflicts(partial(db.execute, read, [self.p + row])), row == "150")
+
+        def test_a_nul_in_the_text_does_not_keep_its_error_from_waiting(self) -> None:
+            """libpq sends the text up to the NUL."""
+            upsert = "INSERT INTO items VALUES (%s) ON CONFLICT (id) DO UPDATE SET n = 10 / (1000 - items.n) -- 5%% \0"
+            with treaty.psycopg.Connection.connect(DIRECT, autocommit=True) as db:
+                self.assertTrue(self.conflicts(partial(db.execute, upsert, [self.p + "150"])))
+                self.assertTrue(self.conflicts(lambda: db.cursor().executemany(upsert, iter([[self.p + "150"]]))))
 
         def test_the_error_of_a_pipeline_waits_for_an_undecided_duplicate(self) -> None:
             def rename_in_pipeline() -> None:

@@ -101,11 +101,12 @@ def effect_sql(xid, op, note):
     return f"INSERT INTO effects VALUES ('{xid}', '{op}', '{note}', '{treaty.current_xid() or ''}')"
 
 
-def query_of(step: dict[str, Any]) -> tuple[list[str], str, dict[str, Any]]:
-    """A hook's arguments for a query step. The marks are %(v0)s, %(v1)s…"""
+def query_of(step: dict[str, Any]) -> tuple[list[str], str, dict[str, Any] | list[dict[str, Any]]]:
+    """A hook's arguments for a query step. The marks are %(v0)s, %(v1)s… A batch has a list of values."""
     parsers = {"int": int, "decimal": Decimal, "uuid": uuid.UUID, "time": datetime.fromisoformat, "bool": json.loads}
     values = {f"v{n}": parsers.get(kind, str)(text) for n, (kind, text) in enumerate(step["values"])}
-    return [step["text"].replace("?", "%({})s").format(*values)], step["local"], values
+    text = step["text"].replace("?", "%({})s").format(*values)
+    return [text], step["local"], [values] * step["batch"] if "batch" in step else values
 
 
 def clause_of(statement: str) -> sqlalchemy.TextClause:

@@ -112,7 +112,12 @@ func (d *Direct) errorsWait() bool {
 
 // joinDistinct returns a call's queries as one text for jsonb, which has no NUL. A line break ends each one's last comment.
 func joinDistinct(queries []string) string {
-	return strings.ReplaceAll(strings.Join(slices.Compact(slices.Sorted(slices.Values(queries))), "\n;"), "\x00", " ")
+	seen := map[string]bool{}
+	distinct := slices.DeleteFunc(slices.Clone(queries), func(query string) (isRepeat bool) {
+		isRepeat, seen[query] = seen[query], true
+		return isRepeat
+	})
+	return strings.ReplaceAll(strings.Join(distinct, "\n;"), "\x00", " ")
 }
 
 // awaitCauses takes the result of a statement, or with a nil st of the seal, and returns the application's.

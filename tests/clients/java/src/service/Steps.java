@@ -356,7 +356,13 @@ class Steps {
                 };
             }).toArray();
             DataSource pool = beans.getBean(step.text("hook"), DataSource.class);
-            Supplier<String> query = () -> new JdbcTemplate(pool).queryForObject(step.text("text"), String.class, values);
+            Supplier<String> query = () -> {
+                if (step.get("batch") instanceof Number size) {
+                    new JdbcTemplate(pool).batchUpdate(step.text("text"), Collections.nCopies(size.intValue(), values));
+                    return null;
+                }
+                return new JdbcTemplate(pool).queryForObject(step.text("text"), String.class, values);
+            };
             return step.text("local").equals("auto") ? query.get()
                     : new TransactionTemplate(new JdbcTransactionManager(pool)).execute(status -> query.get());
         }

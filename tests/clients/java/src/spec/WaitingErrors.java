@@ -14,6 +14,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.UUID;
 import javax.sql.DataSource;
+import org.postgresql.jdbc.PgConnection;
 import org.postgresql.util.PSQLException;
 import service.Pools;
 import treaty.ConflictException;
@@ -27,6 +28,10 @@ final class WaitingErrors {
     private final String mode;
     private final String prefix = UUID.randomUUID().toString();
     private int renames;
+
+    private interface Work {
+        void run(Connection connection) throws SQLException;
+    }
 
     private WaitingErrors(DataSource db, String mode) {
         this.db = db;
@@ -42,6 +47,7 @@ final class WaitingErrors {
                 var test = new WaitingErrors(CLIENT.hook(pool), mode);
                 test.anErrorStands();
                 test.anUndecidedDuplicateIsAConflict();
+                test.anUnseenSavepointSurvivesAnError();
             }
         }
     }
@@ -85,10 +91,87 @@ final class WaitingErrors {
             try (Connection connection = db.getConnection()) {
                 insert(connection, "held");
             }
-            for (String local : List.of("auto", "explicit", "savepoint")) {
+            for (String local : List.of("auto", "explicit", "savepoint", "unusual savepoint", "unwrapped")) {
                 same(mode + ", " + local, List.of(rename(local, "held"), rename(local, "c")), List.of("40001", "23505"));
             }
+            same(mode, List.of(failFurtherFetch("held"), failFurtherFetch("c")),
+                    mode.startsWith("always") ? List.of("0A000", "0A000") : List.of("40001", "23505"));
+            same(mode, divideInBatch(), "40001");
         });
+    }
+
+    /** The application sets a savepoint behind the hook's back, between two statements that the hook sees. */
+    private void anUnseenSavepointSurvivesAnError() throws SQLException {
+        if (mode.startsWith("always")) { // the driver undoes the statement, and its cleanup releases any savepoint
+            return;
+        }
+        CLIENT.transaction("unseen").run(() -> {
+            try (Connection connection = db.getConnection()) {
+                connection.setAutoCommit(false);
+                Connection driver = unwrap(connection);
+                insert(connection, "kept");
+                Savepoint unseen = driver.setSavepoint();
+                insert(connection, "undone");
+                same(mode, failure(connection, "kept"), "23505");
+                driver.rollback(unseen);
+                same(mode, List.of(failure(connection, "undone"), failure(connection, "kept")), List.of("no error", "23505"));
+                connection.rollback();
+            }
+        });
+    }
+
+    /** Without the extension, unwrap() is refused while reads wait. */
+    private static Connection unwrap(Connection connection) throws SQLException {
+        try (Statement set = connection.createStatement()) {
+            set.execute("SET LOCAL treaty.reads = 'undecided'");
+            Connection driver = connection.unwrap(PgConnection.class);
+            set.execute("SET LOCAL treaty.reads = 'wait'");
+            return driver;
+        }
+    }
+
+    /** The third row inserts a duplicate. */
+    private String failFurtherFetch(String id) throws SQLException {
+        String from = "-" + ++renames;
+        return stateOf(connection -> {
+            insert(connection, from);
+            connection.setAutoCommit(false);
+            PreparedStatement read = connection.prepareStatement(
+                    "SELECT CASE WHEN i = 3 THEN rename_item(?, ?) END FROM generate_series(1, 3) i");
+            read.setFetchSize(1);
+            read.setString(1, prefix + from);
+            read.setString(2, prefix + id);
+            ResultSet rows = read.executeQuery();
+            read.clearParameters();
+            same(mode, List.of(rows.next(), rows.next()), List.of(true, true));
+            rows.next();
+        });
+    }
+
+    /** The holder's row has n = 0. No comment may hide the next text from capture, and no character spoil its JSON. */
+    private String divideInBatch() throws SQLException {
+        return stateOf(connection -> {
+            connection.setAutoCommit(false);
+            Statement batch = connection.createStatement();
+            batch.addBatch("INSERT INTO quiet VALUES ('" + prefix + "') -- ? \ud800");
+            batch.addBatch("INSERT INTO items VALUES ('" + prefix + "held') ON CONFLICT (id) DO UPDATE SET n = 10 / items.n");
+            batch.executeBatch();
+        });
+    }
+
+    private String stateOf(Work work) throws SQLException {
+        try {
+            CLIENT.transaction("rival").requiresNew(true).run(() -> {
+                try (Connection connection = db.getConnection()) {
+                    work.run(connection);
+                }
+            });
+            return "no error";
+        } catch (SQLException e) {
+            return e.getSQLState();
+        } catch (ConflictException e) {
+            return ((SQLException) e.getCause()).getSQLState();
+        }
     }
 
     private String rename(String local, String to) throws SQLException {
@@ -101,6 +184,10 @@ final class WaitingErrors {
                     if (local.equals("savepoint") && !mode.contains("cleanup")) { // which releases the application's too
                         connection.setSavepoint();
                         connection.releaseSavepoint(connection.setSavepoint());
+                    } else if (local.equals("unusual savepoint")) {
+                        connection.setSavepoint("é");
+                    } else if (local.equals("unwrapped")) {
+                        unwrap(connection);
                     }
                     PreparedStatement batch = connection.prepareStatement("UPDATE items SET id = ? WHERE id = ?");
                     for (String id : List.of("none", from)) {

@@ -236,10 +236,17 @@ final class DirectSession extends Session {
             Computation<Object, SQLException> call) throws SQLException {
         cursorLock = cursorLock.or(text.cursorLock());
         Lock lock = text.fetches() ? text.lock().or(cursorLock) : text.lock();
+        if (context.scope().xid() != null && (probes || lock != Lock.NONE)) {
+            long sent = System.nanoTime();
+            lockWait = () -> null; // even if a further fetch needs no wait, its error must be seen
+            fetchErrorWait = error -> {
+                if (exposed || postgres.autosaves()) {
+                    savepoints.loseTrack();
+                }
+                awaitCauses(error, text, sent, call);
+            };
+        }
         if (hooked && context.scope().xid() != null) {
-            if (probes || lock != Lock.NONE) {
-                lockWait = () -> null; // a further fetch needs no wait, but its conflict must be noted
-            }
             return awaitingCauses(text, call);
         }
         boolean waits = lock != Lock.NONE && context.scope().xid() != null;
@@ -270,24 +277,28 @@ final class DirectSession extends Session {
         try {
             return call.call();
         } catch (SQLException e) {
-            Map<String, Object> fields = Postgres.fieldsOf(e);
-            if (fields != null && !OTHER_CAUSE.matcher((String) fields.get("state")).lookingAt() && errorsWait()
-                    && !postgres.isIdle()) {
-                if (text != null) { // jsonb has no lone surrogate and no NUL
-                    fields.put("statement", new String(text.source().getBytes(UTF_8), UTF_8).replace('\0', ' '));
-                }
-                awaitCauses(fields, sent, call);
-            }
+            awaitCauses(e, text, sent, call);
             throw e;
         }
     }
 
     /** Throws unless the error stands. The local transaction is then as the error has left it. */
-    private void awaitCauses(Map<String, Object> fields, long sent, Computation<Object, SQLException> call)
+    private void awaitCauses(SQLException error, SqlText text, long sent, Computation<Object, SQLException> call)
             throws SQLException {
-        boolean autosave = !postgres.isAborted(); // the driver has undone the statement
-        if (!autosave && savepoints.rewind() == null) {
+        Map<String, Object> fields = Postgres.fieldsOf(error);
+        if (fields == null || OTHER_CAUSE.matcher((String) fields.get("state")).lookingAt() || !errorsWait()
+                || postgres.isIdle()) {
             return;
+        }
+        boolean autosave = !postgres.isAborted(); // the driver has undone the statement
+        if (!autosave && savepoints.rewind() == null) { // only a further fetch has no savepoint of the session
+            throw new SQLException("refused: a further fetch in " + local.scope().xid() + " has failed with "
+                    + fields.get("state") + ", and an undecided row may have caused that. The hook cannot check it after"
+                    + " unwrap(), with autosave=always or inside an unknown savepoint; read this query without a fetch size",
+                    "0A000", error);
+        }
+        if (text != null) { // jsonb has no lone surrogate and no NUL
+            fields.put("statement", new String(text.source().getBytes(UTF_8), UTF_8).replace('\0', ' '));
         }
         SQLException earlier = refusal;
         refusal = new SQLException("the wait after an SQL error was interrupted", "25000");

@@ -191,6 +191,7 @@ final class HookedConnection extends Forwarder {
         private final List<ReadProbe.Query> batchQueries = new ArrayList<>();
         /** The wait that each further fetch of the last execution needs, or null. */
         private Computation<Object, SQLException> lockWait;
+        private Session.ErrorWait errorWait;
         private int firstFetchSize;
         private final Map<ResultSet, ResultSet> hookedRows = new IdentityHashMap<>();
 
@@ -211,7 +212,9 @@ final class HookedConnection extends Forwarder {
                     return forward(method, arguments);
                 });
             } else if (name.startsWith("execute")) {
-                result = execute(List.of(textOf(arguments)), List.of(queryOf(arguments, parameters)), true,
+                // The error of a further fetch needs these values, and the application may have set others by then.
+                Parameters values = statement.getFetchSize() > 0 ? parameters.copy() : parameters;
+                result = execute(List.of(textOf(arguments)), List.of(queryOf(arguments, values)), true,
                         () -> forward(method, arguments));
             } else {
                 result = super.call(proxy, method, arguments);
@@ -228,7 +231,7 @@ final class HookedConnection extends Forwarder {
             } else if (result instanceof ResultSet rows
                     && (lockWait != null || statement.getResultSetConcurrency() == ResultSet.CONCUR_UPDATABLE)) {
                 return hookedRows.computeIfAbsent(rows,
-                        own -> proxy(new HookedRows(own, proxy, lockWait, firstFetchSize), ResultSet.class));
+                        own -> proxy(new HookedRows(own, proxy, lockWait, errorWait, firstFetchSize), ResultSet.class));
             }
             return result;
         }
@@ -251,6 +254,7 @@ final class HookedConnection extends Forwarder {
             if (session != null && session.lockWait != null && statement.getFetchSize() > 0 && !inner.getAutoCommit()
                     && statement.getResultSetType() == ResultSet.TYPE_FORWARD_ONLY) {
                 lockWait = session.lockWait;
+                errorWait = session.fetchErrorWait;
                 firstFetchSize = statement.getFetchSize();
             }
             return result;
@@ -283,14 +287,17 @@ final class HookedConnection extends Forwarder {
         private final ResultSet rows;
         private final Object statement;
         private final Computation<Object, SQLException> lockWait;
+        private final Session.ErrorWait errorWait;
         /** The rows ahead for which the wait has succeeded. */
         private long rowsLeft;
 
-        HookedRows(ResultSet rows, Object statement, Computation<Object, SQLException> lockWait, int fetchSize) {
+        HookedRows(ResultSet rows, Object statement, Computation<Object, SQLException> lockWait,
+                Session.ErrorWait errorWait, int fetchSize) {
             super(rows);
             this.rows = rows;
             this.statement = statement;
             this.lockWait = lockWait;
+            this.errorWait = errorWait;
             rowsLeft = lockWait == null ? 0 : rowsOfFetch(fetchSize);
         }
 
@@ -324,7 +331,7 @@ final class HookedConnection extends Forwarder {
                 try {
                     return method.getName().equals("next") ? next() : forward(method, arguments);
                 } catch (SQLException e) {
-                    throw session != null ? session.fetchFailed(e) : e;
+                    throw session != null ? session.fetchFailed(e, errorWait) : e;
                 }
             }
             return method.getName().equals("getStatement") ? statement : forward(method, arguments);

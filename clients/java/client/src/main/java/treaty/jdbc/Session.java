@@ -39,10 +39,17 @@ abstract class Session {
     Scope.Work open;
     /** If the last call was a locking statement that ran: the wait for the holders of the locked rows. Else null. */
     Computation<Object, SQLException> lockWait;
+    /** If the last call's errors wait: the same for the error of a further fetch. Else null. */
+    ErrorWait fetchErrorWait;
     /** The last call has run, but a wait after it has failed, so the application must not get its results. */
     boolean waitFailed;
     /** Of the execution that counts the local transaction as an effect, or null. */
     private Receipts effectOf;
+
+    /** Waits for the undecided changes that may have caused an error, and throws unless that error stands. */
+    interface ErrorWait {
+        void await(SQLException error) throws SQLException;
+    }
 
     Session(Hook hook, Connection connection, Postgres postgres) {
         this.hook = hook;
@@ -104,6 +111,7 @@ abstract class Session {
         Scope scope = context.scope();
         Scope.Work inFlight = null;
         lockWait = null;
+        fetchErrorWait = null;
         waitFailed = false;
         if (scope == Scope.UNBOUND && text.statesWrite()) {
             throw refuseUnbound();
@@ -156,9 +164,17 @@ abstract class Session {
      * Records the failure of a further fetch, and returns the application's error. A repeat of the statement may not
      * fetch as far, so none overcomes it.
      */
-    final SQLException fetchFailed(SQLException thrown) {
+    final SQLException fetchFailed(SQLException thrown, ErrorWait wait) {
         Context context = local != null ? local : hook.context();
-        SQLException error = explain(context, thrown);
+        SQLException error = thrown;
+        try {
+            if (wait != null) {
+                wait.await(thrown);
+            }
+        } catch (SQLException replacement) {
+            error = replacement;
+        }
+        error = explain(context, error);
         if (ConflictRows.isNowaitError(error)) {
             return error;
         }

@@ -54,6 +54,7 @@ struct myproxy {
 	struct mywire_greeting greeting;
 	uint64_t capabilities; /* that both sides have */
 	bool multi_statements;
+	bool has_role;                  /* the login has a DB_SERVICE_ROLE */
 	bool connector_j;               /* the client is MySQL Connector/J */
 	uint8_t client_seq, server_seq; /* of each side's next packet */
 
@@ -247,6 +248,8 @@ void myproxy_unsupported(struct myproxy *c, struct bytes sql,
 /* For at_gate_session.open; `ctx` is the struct myproxy. */
 MUST_CHECK int myproxy_open_db(void *ctx, struct db **out,
 			       struct db_error *error);
+/* Activates the login's DB_SERVICE_ROLE in a session that is new or reset. */
+MUST_CHECK int myproxy_activate_role(struct myproxy *c);
 /* Tell the driver of a server's error packet, or of .broken. Codes as db_exec(). */
 int myproxy_db_error(struct myproxy *c, struct bytes message);
 int myproxy_db_lost(struct myproxy *c);

@@ -276,8 +276,9 @@ int myproxy_change_user(struct myproxy *c)
 		return c->broken;
 	/* The server resets the session before it checks the password. */
 	myproxy_note_reset(c);
-	if (myproxy_last_is_error(c))
-		myproxy_lose_database(c);
+	if (!myproxy_last_is_error(c))
+		return myproxy_activate_role(c);
+	myproxy_lose_database(c);
 	return OK;
 }
 
@@ -401,5 +402,5 @@ int myproxy_login(struct myproxy *c)
 	(void)snprintf(id, sizeof id, "%u", c->greeting.connection_id);
 	session_set_key(c->s, bytes_of(id));
 	session_logged_in(c->s);
-	return OK;
+	return myproxy_activate_role(c);
 }

@@ -77,9 +77,10 @@ static int serve_command(struct myproxy *c)
 				mywire_read_int(&r, 2) == MULTI_STATEMENTS_ON;
 		return c->broken;
 	case MYWIRE_RESET_CONNECTION:
-		if (forward_and_wait(c))
-			myproxy_note_reset(c);
-		return c->broken;
+		if (!forward_and_wait(c))
+			return c->broken;
+		myproxy_note_reset(c);
+		return c->has_role ? myproxy_activate_role(c) : OK;
 	case MYWIRE_CHANGE_USER:
 		return myproxy_change_user(c);
 	default:

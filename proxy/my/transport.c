@@ -1,5 +1,6 @@
 #include "proxy/my/connection.h"
 
+#include "base/log.h"
 #include "rm-agent/db/my/my.h"
 
 #include <stdio.h>
@@ -416,4 +417,27 @@ int myproxy_open_db(void *ctx, struct db **out, struct db_error *error)
 	previous_attach(&c->previous, &c->db->db);
 	*out = &c->db->db;
 	return OK;
+}
+
+int myproxy_activate_role(struct myproxy *c)
+{
+	struct my_db *const engines = c->db;
+
+	/* A driver of its own, because the gate opens the engine's only when it needs one. */
+	c->db = my_new(&mem_heap, &wire_transport, c->greeting.mariadb,
+		       c->greeting.version);
+	if (c->db) {
+		c->db->ctx = c;
+		if (my_activate_role(c->db, &c->has_role) != OK &&
+		    c->broken == OK)
+			LOG_WARN(
+				"the login's role was not activated, so this connection cannot write; repeat \"treaty at install\"",
+				LOG_U("connection", c->s->id),
+				LOG_S("error", c->db->db.error.message));
+		db_free(&c->db->db);
+	} else {
+		(void)myproxy_check(c, E_NOMEM);
+	}
+	c->db = engines;
+	return c->broken;
 }

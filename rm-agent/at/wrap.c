@@ -129,6 +129,10 @@ int at_wrap(const struct at_link *link, struct db *db, const void *native,
 	if (db_state(db) != DB_IDLE)
 		return agent_fail(E_STATE, "a transaction is open on the "
 					   "connection, or it is in use");
+	rc = db_activate_role(db);
+	if (rc != OK)
+		return agent_fail(rc, "activating the login's role: %s",
+				  db_error(db)->message);
 	at = at_new(link, db, native, options);
 	if (!at)
 		return agent_fail(E_NOMEM, "out of memory");

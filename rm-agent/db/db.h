@@ -115,6 +115,16 @@ MUST_CHECK int db_open(struct db **out, const struct mem *mem, const char *dsn,
 MUST_CHECK int db_open_for_app(struct db **out, const struct mem *mem,
 			       const char *dsn, struct db_error *error);
 
+/* The names of the roles of `treaty at install --service-role` on MySQL start with this, and have
+ * only these letters. */
+#define DB_SERVICE_ROLE         "treaty_writer_"
+#define DB_SERVICE_ROLE_LETTERS "abcdefghijklmnopqrstuvwxyz0123456789_"
+
+/* Activates that role on an idle MYSQL handle, if its login has one; db_open() does so itself. A
+ * further call asks the server only after a change of user, or a reset of a session with the role.
+ * Other connections stay as they are. Codes as db_exec(). */
+MUST_CHECK int db_activate_role(struct db *db);
+
 /* Closes what db_open() opened; of a borrowed connection only forgets (its
  * cached statements are closed if it is idle). NULL is fine. */
 void db_free(struct db *db);

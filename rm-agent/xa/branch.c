@@ -261,6 +261,8 @@ static int start(struct treaty_xa *xa, bool read_only)
 	rc = agent_tx_check(tx);
 	if (rc == OK)
 		rc = ready(xa);
+	if (rc == OK && db_activate_role(xa->db) != OK)
+		rc = xa_fail_db(xa->db, E_IO, "activating the login's role");
 	if (rc == OK)
 		rc = admit_server(xa);
 	if (rc == OK)

@@ -25,7 +25,9 @@ static int finish_wrap(struct treaty *t, struct db *db, void *native,
 	xa->db = db;
 	xa->native = native;
 	xa->socket = -1;
-	rc = xa_resource_get(t, db, &mine, &xa->r);
+	rc = db_activate_role(db) == OK
+		     ? xa_resource_get(t, db, &mine, &xa->r)
+		     : xa_fail_db(db, E_IO, "activating the login's role");
 	if (rc == OK && xa->r->server->session(db, &xa->session) != OK) {
 		rc = xa_fail_db(db, E_IO, "asking for the session");
 		xa_resource_drop(xa->r);

@@ -171,7 +171,9 @@ static const struct {
 	[DIALECT_POSTGRES] = { read_pg, may_create_pg,
 			       "SELECT quote_ident(current_user)", MAY_UPDATE },
 	[DIALECT_MYSQL] = { read_my, may_create_my,
-			    "SELECT CONCAT(QUOTE(LEFT(u, CHAR_LENGTH(u) - CHAR_LENGTH(h) - 1)), '@', QUOTE(h)) "
+			    "SELECT COALESCE(NULLIF(REGEXP_SUBSTR(CURRENT_ROLE(), '" DB_SERVICE_ROLE
+			    "[a-z0-9_]+'), ''), "
+			    "CONCAT(QUOTE(LEFT(u, CHAR_LENGTH(u) - CHAR_LENGTH(h) - 1)), '@', QUOTE(h))) "
 			    "FROM (SELECT CURRENT_USER() u, SUBSTRING_INDEX(CURRENT_USER(), '@', -1) h) me",
 			    0 },
 };

@@ -372,6 +372,8 @@ static int exec(struct call *c, struct bytes sql)
 	if (show_warnings(c, sql))
 		return mysql_errno(c->mysql) != 0;
 	clear(c->shape);
+	/* After a failure, the statement itself gets the server's error. */
+	(void)!db_activate_role(c->at->db);
 	if (at_needs_text(c->at, sql))
 		return protect(c, sql);
 	at_passed_by(c->at, sql);

@@ -599,8 +599,11 @@ int treaty_mysql_stmt_prepare(MYSQL_STMT *stmt, const char *query,
 	struct treaty_at *at = at_find(stmt->mysql);
 
 	forget(stmt);
-	if (at)
+	if (at) {
 		at_error_clear(at);
+		/* After a failure, the statement itself gets the server's error. */
+		(void)!db_activate_role(at->db);
+	}
 	if (mysql_stmt_prepare(stmt, query, length)) {
 		if (at)
 			watch_prepare_failed(at);

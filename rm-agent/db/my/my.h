@@ -62,10 +62,14 @@ enum my_stamps { MY_STAMPS_UNTESTED, MY_STAMPS_WORK, MY_STAMPS_FAIL };
 struct my_db {
 	struct db db;
 	const struct my_transport *transport;
-	void *ctx;              /* of a transport other than my_client.c */
-	MYSQL *conn;            /* my_client.c only; else NULL */
-	bool deferring;         /* my_client.c: the pipeline is on */
-	size_t unread;          /* my_client.c: replies that were deferred */
+	void *ctx;      /* of a transport other than my_client.c */
+	MYSQL *conn;    /* my_client.c only; else NULL */
+	bool deferring; /* my_client.c: the pipeline is on */
+	size_t unread;  /* my_client.c: replies that were deferred */
+	uint64_t
+		role_user; /* my_client.c: hashes the user whose role was looked for */
+	/* my_client.c: an empty statement, which a reset detaches. NULL without a role. */
+	MYSQL_STMT *role_witness;
 	unsigned long version;  /* of the server: 101106 for 10.11.6 */
 	uint64_t connection_id; /* CONNECTION_ID() at the last db_refresh() */
 	struct charset results; /* of text that comes back */
@@ -191,6 +195,11 @@ MUST_CHECK int my_query_all(struct db *db, const struct buf *texts, size_t n,
 			    size_t *done);
 int my_commit_after(struct db *db, const struct db_stmt *stmt,
 		    struct arena *arena, size_t *failed, bool *ran);
+
+/* ---- my_role.c ---- */
+
+/* Activates the login's DB_SERVICE_ROLE. Without one, it takes one round trip. Codes as db_exec(). */
+MUST_CHECK int my_activate_role(struct my_db *m, bool *has_role);
 
 /* ---- my.c ---- */
 

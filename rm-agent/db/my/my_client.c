@@ -1,3 +1,4 @@
+#include "base/hash.h"
 #include "base/os/library_call.h"
 #include "rm-agent/db/my/my.h"
 
@@ -365,6 +366,10 @@ static int client_receive(struct my_db *m, void *handle, struct arena *arena,
 
 static void client_close(struct my_db *m)
 {
+	/* Closing a statement would discard the application's pending rows. */
+	if (m->role_witness && (m->db.owned || !m->role_witness->mysql ||
+				client_state(m) != DB_BUSY))
+		(void)mysql_stmt_close(m->role_witness);
 	if (m->db.owned)
 		mysql_close(m->conn);
 }
@@ -421,6 +426,34 @@ struct st_mysql *db_mysql(const struct db *db)
 		       : NULL;
 }
 
+int db_activate_role(struct db *db)
+{
+	MYSQL *conn = db_mysql(db);
+	struct my_db *m;
+	uint64_t user;
+	bool has_role;
+	int rc;
+
+	if (!conn)
+		return OK;
+	m = my_of(db);
+	user = hash_bytes(0, bytes_of(conn->user)) | 1;
+	if ((user == m->role_user &&
+	     (!m->role_witness || m->role_witness->mysql)) ||
+	    client_state(m) != DB_IDLE)
+		return OK;
+	rc = my_activate_role(m, &has_role);
+	if (rc != OK)
+		return rc;
+	if (m->role_witness)
+		(void)mysql_stmt_close(m->role_witness);
+	m->role_witness = has_role ? mysql_stmt_init(conn) : NULL;
+	if (has_role && !m->role_witness)
+		return driver_nomem(db);
+	m->role_user = user;
+	return OK;
+}
+
 static int connect_to(MYSQL *conn, const struct mysql_url *d, bool for_app,
 		      struct db_error *error)
 {
@@ -466,6 +499,7 @@ int my_open(struct db **out, const struct mem *mem, const char *dsn,
 {
 	struct arena arena;
 	struct mysql_url d;
+	struct db *db = NULL;
 	MYSQL *conn;
 	int rc;
 
@@ -482,10 +516,20 @@ int my_open(struct db **out, const struct mem *mem, const char *dsn,
 		  : error_set(error, E_NOMEM, DB_OTHER, "", 0, "out of memory");
 	arena_fini(&arena);
 	if (rc == OK)
-		rc = db_of_mysql(out, mem, conn, error);
-	if (rc == OK)
-		(*out)->owned = true;
-	else if (conn)
-		mysql_close(conn);
-	return rc;
+		rc = db_of_mysql(&db, mem, conn, error);
+	if (!db) {
+		if (conn)
+			mysql_close(conn);
+		return rc;
+	}
+	db->owned = true;
+	rc = db_activate_role(db);
+	if (rc == OK) {
+		*out = db;
+		return OK;
+	}
+	if (error)
+		*error = db->error;
+	db_free(db);
+	return rc == E_CLOSED ? E_IO : rc;
 }

@@ -147,8 +147,10 @@ static const char *const mysql[UNDO_LOG_TEXTS] = {
 			   "VALUES (1, '')",
 	[UNDO_HOME_READ] = "SELECT coordinator FROM ^ WHERE id = 1",
 	/* The lock is there for the newest version. */
-	[UNDO_HOME_SEE] = "SELECT id FROM ^ WHERE id = 1 AND coordinator = % "
-			  "LIMIT 1 LOCK IN SHARE MODE",
+	[UNDO_HOME_SEE] =
+		"SELECT id FROM ^ WHERE id = 1 AND "
+		"TRIM(TRAILING '" UNDO_HOME_PAUSED "' FROM coordinator) = % "
+		"LIMIT 1 LOCK IN SHARE MODE",
 	[UNDO_HOME_JOIN] = " JOIN ^ treaty_home ON treaty_home.id = 1 AND "
 			   "treaty_home.coordinator = % ",
 	[UNDO_HOME_LOCK] = "SELECT coordinator FROM ^ WHERE id = 1 "

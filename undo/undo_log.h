@@ -23,6 +23,9 @@
 /* PostgreSQL: if this schema exists, it gets the tables that the search_path lacks. */
 #define UNDO_LOG_SCHEMA "treaty_undo"
 
+/* `treaty at drain` appends this to the owner's name on MySQL; see rm-agent/at/resource/owner.c. */
+#define UNDO_HOME_PAUSED " (paused)"
+
 #define UNDO_LOG_NORMAL  0
 #define UNDO_LOG_DEFENCE 1
 

@@ -41,6 +41,13 @@
  *
  * Agents that predate the table neither check nor lock it, but their records still
  * prevent a takeover. An agent that cannot use the table behaves the same way.
+ *
+ * A drain on MariaDB and MySQL
+ * ----------------------------
+ * `treaty at drain` appends UNDO_HOME_PAUSED to the owner's name, and then holds a shared
+ * lock on the row. By the argument above, no undo record is written after that, and the
+ * lock prevents a takeover. Statements that write no record ignore the suffix
+ * (UNDO_HOME_SEE). If the drain dies, the next claim takes over as from any other owner.
  */
 
 #define CLAIM_TIMEOUT_MS 450 /* committed branches' records last up to 200 ms */
@@ -234,6 +241,11 @@ static int refuse_other_owner(const struct at_resource *r,
 	return E_DENIED;
 }
 
+static bool is_paused(const struct owner_row *row)
+{
+	return row->busy && strstr(row->home, UNDO_HOME_PAUSED);
+}
+
 /* `db` is a pooled connection or, with `app_tx`, in the application's transaction. */
 static int claim_on_connection(struct at_resource *r, struct db *db,
 			       bool app_tx, const char *coordinator,
@@ -244,7 +256,8 @@ static int claim_on_connection(struct at_resource *r, struct db *db,
 	int rc;
 
 	while ((rc = try_claim(r, db, coordinator, &row)) == OK && !app_tx &&
-	       (row.busy || row.foreign_xid[0]) && clock_ms() < until_ms)
+	       (row.busy || row.foreign_xid[0]) && !is_paused(&row) &&
+	       clock_ms() < until_ms)
 		clock_sleep_ms(CLAIM_RETRY_MS);
 	if (rc == E_DENIED) {
 		at_resource_without_home(r, db_error(db)->message);
@@ -252,6 +265,8 @@ static int claim_on_connection(struct at_resource *r, struct db *db,
 	}
 	if (rc != OK)
 		buf_put_text(why, db_error(db)->message);
+	else if (is_paused(&row))
+		rc = E_AGAIN;
 	else if (row.busy || row.foreign_xid[0])
 		rc = refuse_other_owner(r, coordinator, &row, why);
 	else if (!app_tx) /* the application might roll the claim back */

@@ -55,7 +55,8 @@ int home_admit_server(struct treaty_at *at)
 	return rc;
 }
 
-int home_enter(struct treaty_at *at, struct treaty_tx *tx)
+static int enter_home(struct treaty_at *at, struct treaty_tx *tx,
+		      bool needs_undo)
 {
 	char coordinator[XID_LEN_MAX + 1];
 	struct buf why;
@@ -70,7 +71,12 @@ int home_enter(struct treaty_at *at, struct treaty_tx *tx)
 		return OK;
 	buf_init(&why, at->mem);
 	rc = claim_ownership(at, coordinator, &why);
-	if (rc == E_DENIED)
+	if (rc == E_AGAIN && why.len == 0)
+		rc = needs_undo
+			     ? at_fail(at, E_CONFLICT,
+				       "\"treaty at drain\" has paused the writes of global transactions in this database; roll back and try again")
+			     : OK;
+	else if (rc == E_DENIED)
 		(void)at_fail(at, rc, "refused: %s", buf_text(&why));
 	else if (rc != OK)
 		(void)at_fail(at, rc,
@@ -78,6 +84,16 @@ int home_enter(struct treaty_at *at, struct treaty_tx *tx)
 			      buf_text(&why));
 	buf_fini(&why);
 	return rc;
+}
+
+int home_enter(struct treaty_at *at, struct treaty_tx *tx)
+{
+	return enter_home(at, tx, false);
+}
+
+int home_enter_to_write(struct treaty_at *at, struct treaty_tx *tx)
+{
+	return enter_home(at, tx, tx && tx != at->outside);
 }
 
 /* ---- in the midst of a statement ---- */
@@ -96,9 +112,12 @@ static int fail_owner_changed(struct treaty_at *at)
 {
 	at_resource_forget_home(at->resource);
 	return fail_retryable(
-		at, "another coordinator has taken over the home of the "
-		    "database, or this one did after the local "
-		    "transaction took its snapshot");
+		at,
+		at->dialect == DIALECT_MYSQL
+			? "\"treaty at drain\" has paused the writes of global transactions, or another coordinator has taken over the home of the database"
+			: "another coordinator has taken over the home of the "
+			  "database, or this one did after the local "
+			  "transaction took its snapshot");
 }
 
 static int build_owner_query(struct treaty_at *at, struct treaty_tx *tx,

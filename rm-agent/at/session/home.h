@@ -24,6 +24,9 @@ struct treaty_at;
  * home. */
 MUST_CHECK int home_enter(struct treaty_at *at, struct treaty_tx *tx);
 
+/* The same before a write. E_CONFLICT: a drain has paused those of global transactions. */
+MUST_CHECK int home_enter_to_write(struct treaty_at *at, struct treaty_tx *tx);
+
 /* The part of that which refuses a copy of the database (rm-agent/identity). */
 MUST_CHECK int home_admit_server(struct treaty_at *at);
 

@@ -48,6 +48,7 @@ set_tests_properties(live/relay_amqp_exchange PROPERTIES LABELS extra TIMEOUT 60
 live_runs(relay_kafka RELAY_BINARY treaty-relay)
 add_dependencies(live_at_gate_test treaty-proxy)
 add_dependencies(live_at_strangers_test treaty-proxy treaty_cli)
+live_runs(service_role_my TREATY_BINARY treaty_cli)
 live_runs(key TREATY_BINARY treaty_cli)
 live_runs(operator TREATY_BINARY treaty_cli)
 live_runs(group TREATY_BINARY treaty_cli)
@@ -236,6 +237,7 @@ live_script(proxy_mysql ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-prox
 live_script(proxy_locks ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_wait_keys ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_deadlocks_my ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
+live_script(proxy_roles_my ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(agents_tls ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>
             $<TARGET_FILE:treaty-relay>)
 live_script(proxy_pg ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)

@@ -25,7 +25,7 @@ foreach(test at_bulk_test at_bytes_test at_cached_test at_conflict_search_test a
              at_locking_read_test at_previous_test at_shared_test at_snapshot_test
              at_cascade_test at_catalog_test at_constraint_lock_test at_inserted_test at_keyless_test
              at_other_database_test at_selection_test at_upserted_test at_wait_test
-             at_keys_my_test barrier_claim_test xa_program_test)
+             at_keys_my_test barrier_claim_test service_role_my_test xa_program_test)
   add_test(NAME mysql/${test} COMMAND live_${test})
   set_tests_properties(mysql/${test} PROPERTIES LABELS extra TIMEOUT 600
     ENVIRONMENT "SERVERS_MARIADB=mysql;SERVERS_POSTGRESQL=postgresql18")
@@ -39,6 +39,8 @@ endforeach()
 set_tests_properties(mysql/at_keys_my_test PROPERTIES LABELS mysql)
 # Only MySQL detaches a prepared branch.
 set_tests_properties(mysql/xa_program_test PROPERTIES LABELS mysql)
+# Each server has its own rules for roles, and each client library notices a reset by itself.
+set_tests_properties(mysql/service_role_my_test PROPERTIES LABELS "mysql;oracle")
 # A locking read edits the client library's stored result.
 set_tests_properties(mysql/at_locking_read_test PROPERTIES LABELS "mysql;oracle")
 
@@ -54,7 +56,7 @@ set_tests_properties(mysql/money PROPERTIES ENVIRONMENT
   "SERVERS_MARIADB=mysql;TREATY_TEMPLATES=${treaty_BINARY_DIR}/server-templates")
 set_tests_properties(mysql/parameters mysql/money PROPERTIES LABELS oracle TIMEOUT 600)
 add_custom_target(oracle_tests DEPENDS treaty treatyd conformance_test mysql_client_test
-                                      live_at_locking_read_test)
+                                      live_at_locking_read_test live_service_role_my_test)
 
 # treaty-proxy: every case on MySQL, and those that the suite `live` leaves out on MariaDB.
 set(proxy_test ${Python3_EXECUTABLE} ${scripts}/proxy_mysql.py ${treaty_SOURCE_DIR}
@@ -69,8 +71,8 @@ add_test(NAME mysql/cli_purge
                  $<TARGET_FILE:trouble>)
 set_tests_properties(mysql/cli_purge PROPERTIES LABELS extra TIMEOUT 600
                      ENVIRONMENT "SERVERS_MARIADB=mysql;SERVERS_POSTGRESQL=postgresql18")
-foreach(script cli_doctor proxy_ddl proxy_deadlocks_my proxy_dumps proxy_locks proxy_stamps_my
-               proxy_wait_keys)
+foreach(script cli_doctor proxy_ddl proxy_deadlocks_my proxy_dumps proxy_locks proxy_roles_my
+               proxy_stamps_my proxy_wait_keys)
   add_test(NAME mysql/${script}
            COMMAND ${Python3_EXECUTABLE} ${scripts}/${script}.py ${treaty_SOURCE_DIR}
                    $<TARGET_FILE:treatyd> $<TARGET_FILE:treaty_cli> $<TARGET_FILE:treaty-proxy>)

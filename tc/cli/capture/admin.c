@@ -17,6 +17,13 @@
 #define DRAIN_MS                                                               \
 	2000 /* for so long at most, new global transactions cannot write */
 
+static int refuse_dialect(void)
+{
+	complain(
+		"capture needs PostgreSQL; on this database, AT mode uses the parser");
+	return EXIT_USAGE;
+}
+
 int admin_connect(struct admin *a, struct cli *c, const char *dsn,
 		  const char *wait)
 {
@@ -30,9 +37,10 @@ int admin_connect(struct admin *a, struct cli *c, const char *dsn,
 	rc = database_open(c, dsn, "the database", &a->db);
 	if (rc != EXIT_OK)
 		return rc;
-	if (db_dialect(a->db) != DIALECT_POSTGRES) {
-		complain(
-			"capture needs PostgreSQL; on this database, AT mode uses the parser");
+	if (db_dialect(a->db) == DIALECT_SQLITE)
+		return refuse_dialect();
+	if (admin_is_mysql(a) && !*db_facts(a->db).database) {
+		complain("the DSN names no database; append /NAME");
 		return EXIT_USAGE;
 	}
 	return EXIT_OK;
@@ -55,7 +63,9 @@ int admin_open(struct admin *a, struct cli *c, const char *dsn,
 {
 	const int rc = admin_connect(a, c, dsn, wait);
 
-	return rc == EXIT_OK ? admin_read_state(a) : rc;
+	if (rc != EXIT_OK)
+		return rc;
+	return admin_is_mysql(a) ? refuse_dialect() : admin_read_state(a);
 }
 
 int admin_attempt(struct admin *a, const char *sql, unsigned lock_ms)

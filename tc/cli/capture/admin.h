@@ -19,10 +19,15 @@ struct admin {
 /* `wait` is the option's text. The caller frees .db, also after a failure. */
 MUST_CHECK int admin_open(struct admin *a, struct cli *c, const char *dsn,
 			  const char *wait);
-/* The two steps of admin_open(). */
+/* The two steps of admin_open(). Unlike that, the first also accepts MySQL and MariaDB. */
 MUST_CHECK int admin_connect(struct admin *a, struct cli *c, const char *dsn,
 			     const char *wait);
 MUST_CHECK int admin_read_state(struct admin *a);
+
+static inline bool admin_is_mysql(const struct admin *a)
+{
+	return db_dialect(a->db) == DIALECT_MYSQL;
+}
 
 /* Runs statements as one transaction, once. It does not complain; codes as db_exec(). */
 MUST_CHECK int admin_attempt(struct admin *a, const char *sql,

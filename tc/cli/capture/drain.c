@@ -5,6 +5,7 @@
 #include "rm-agent/at/resource/capture_drains.h"
 #include "tc/cli/capture/admin.h"
 #include "tc/cli/database.h"
+#include "tc/cli/mysql/pause.h"
 #include "tc/cli/options.h"
 #include "tc/cli/say.h"
 
@@ -19,14 +20,16 @@
 #include <unistd.h>
 
 /*
- * treaty at drain: pauses new global transactions in a database (capture/05_drain.sql), and
- * runs a command once the others have ended.
+ * treaty at drain: pauses new global transactions in a database (capture/05_drain.sql, or
+ * tc/cli/mysql/pause.h), and runs a command once the others have ended.
  */
 
 #define LEASE_MS       5000
 #define RENEW_MS       1000
 #define POLL_MS        20
 #define BLOCKERS_SHOWN 20
+/* For so long the parser trusts what it knows of a table (CACHE_EXPIRY_MS). */
+#define DESCRIPTION_MS 1000
 
 /* As in `treaty run`, and in a shell. */
 enum {
@@ -39,7 +42,8 @@ enum {
 struct drain {
 	struct admin admin;
 	const char *dsn;
-	const char *name;    /* an SQL literal */
+	const char *name;    /* PostgreSQL: an SQL literal */
+	struct pause pause;  /* MySQL */
 	uint64_t renewed_ms; /* when the last successful renewal was sent */
 	bool lapsed;         /* a lease ran out before its renewal */
 	sigset_t signals;    /* blocked, and read by next_signal() */
@@ -66,24 +70,35 @@ static int name_drain(struct drain *d)
 	return d->name ? OK : E_NOMEM;
 }
 
+static int send_lease(struct drain *d, unsigned lease_ms)
+{
+	struct admin *a = &d->admin;
+	char sql[DRAIN_BYTES_MAX];
+
+	if (admin_is_mysql(a))
+		return lease_ms ? pause_hold(&d->pause, a, lease_ms)
+				: pause_end(&d->pause, a);
+	(void)snprintf(sql, sizeof sql, "SELECT treaty_at.pause(%s, '%ums')",
+		       d->name, lease_ms);
+	return admin_attempt(a, sql, RENEW_MS);
+}
+
 /* A `lease_ms` of 0 ends the pause. Codes as db_exec(). */
 static int set_lease(struct drain *d, unsigned lease_ms)
 {
 	struct admin *a = &d->admin;
 	const uint64_t sent_ms = clock_ms();
 	struct db *fresh;
-	char sql[DRAIN_BYTES_MAX];
-	int rc;
+	int rc = send_lease(d, lease_ms);
 
-	(void)snprintf(sql, sizeof sql, "SELECT treaty_at.pause(%s, '%ums')",
-		       d->name, lease_ms);
-	rc = admin_attempt(a, sql, RENEW_MS);
+	/* There the pause ends with its session. */
+	d->lapsed |= admin_is_mysql(a) && d->renewed_ms && rc == E_CLOSED;
 	if ((rc == E_CLOSED || rc == E_UNKNOWN) &&
 	    database_open(a->cli, d->dsn, "the database again", &fresh) ==
 		    EXIT_OK) {
 		db_free(a->db);
 		a->db = fresh;
-		rc = admin_attempt(a, sql, RENEW_MS);
+		rc = send_lease(d, lease_ms);
 	}
 	d->lapsed |= d->renewed_ms && clock_ms() >= d->renewed_ms + LEASE_MS;
 	if (rc == OK)
@@ -126,11 +141,33 @@ static void name_blockers(const struct db_result *blockers, struct arena *arena)
 		buf_text(&names));
 }
 
+/* Codes as db_exec(). */
+static int read_blockers(struct drain *d, struct arena *arena,
+			 struct db_result *out)
+{
+	struct db *db = d->admin.db;
+	int rc;
+
+	if (admin_is_mysql(&d->admin)) {
+		rc = set_lease(d, LEASE_MS);
+		return rc == OK ? capture_query(d->admin.db, d->pause.holders,
+						NULL, arena, out)
+				: rc;
+	}
+	/* Behind a pooler, only a transaction is sure to be READ COMMITTED. */
+	rc = db_begin(db);
+	if (rc == OK)
+		rc = capture_query(
+			db,
+			"SELECT coalesce(xid, 'the open local transaction of backend ' || pid) FROM treaty_at.drain_blockers()",
+			NULL, arena, out);
+	return rc == OK ? db_commit(db) : rc;
+}
+
 /* Returns EXIT_OK once no row is undecided. */
-static int await_blockers(struct drain *d)
+static int await_blockers(struct drain *d, uint64_t until_ms)
 {
 	struct admin *a = &d->admin;
-	const uint64_t until_ms = clock_ms() + a->wait_ms;
 	struct db_result blockers;
 	struct arena arena;
 	siginfo_t info;
@@ -138,17 +175,9 @@ static int await_blockers(struct drain *d)
 
 	arena_init(&arena, &mem_heap, 0);
 	for (;;) {
-		/* Behind a pooler, only a transaction is sure to be READ COMMITTED. */
-		int number, rc = db_begin(a->db);
+		int number;
 
-		if (rc == OK)
-			rc = capture_query(
-				a->db,
-				"SELECT coalesce(xid, 'the open local transaction of backend ' || pid) FROM treaty_at.drain_blockers()",
-				NULL, &arena, &blockers);
-		if (rc == OK)
-			rc = db_commit(a->db);
-		if (rc != OK) {
+		if (read_blockers(d, &arena, &blockers) != OK) {
 			complain("the command was not started: %s",
 				 db_error(a->db)->message);
 			(void)!db_rollback(a->db);
@@ -220,22 +249,74 @@ static int run_command(struct drain *d, char **command)
 				   : WEXITSTATUS(status);
 }
 
+/* False after complaining. */
+static bool can_pause(struct drain *d)
+{
+	const struct capture_state *state = &d->admin.state;
+
+	if (admin_is_mysql(&d->admin))
+		return pause_init(&d->pause, &d->admin);
+	if (admin_read_state(&d->admin) != EXIT_OK)
+		return false;
+	if (state->mode == CAPTURE_ON &&
+	    (state->version == 0 || state->version >= CAPTURE_VERSION_DRAIN))
+		return true;
+	complain(
+		"the command was not started, because %s; run \"treaty at install\" first",
+		state->mode != CAPTURE_ON
+			? "this database does not use capture"
+			: "the functions of capture are too old for a drain");
+	return false;
+}
+
+/* False after complaining. */
+static bool start_pause(struct drain *d, uint64_t until_ms)
+{
+	const bool mysql = admin_is_mysql(&d->admin);
+	int rc = mysql ? OK : name_drain(d);
+
+	if (rc == OK)
+		do
+			rc = set_lease(d, LEASE_MS);
+		while (mysql && rc == E_TIMEOUT && clock_ms() < until_ms);
+	if (mysql && rc == E_TIMEOUT)
+		complain(
+			"the command was not started, because a local transaction that has locked rows through Treaty is still open after --timeout. See information_schema.INNODB_TRX, and run this again when it has ended");
+	else if (rc != OK)
+		complain("the command was not started: %s",
+			 db_error(d->admin.db)->message);
+	return rc == OK;
+}
+
+static void end_pause(struct drain *d, bool has_run)
+{
+	const bool mysql = admin_is_mysql(&d->admin);
+	int rc;
+
+	/* The renewal also shows whether the pause has held until now. */
+	if (mysql && has_run && set_lease(d, LEASE_MS) == OK)
+		clock_sleep_ms(DESCRIPTION_MS);
+	rc = set_lease(d, 0);
+	if (mysql && rc == E_TIMEOUT)
+		complain(
+			"the pause lasts until another drain, or an open local transaction that has locked rows through Treaty, has ended");
+	else if (rc != OK)
+		complain(
+			"the pause ends by itself within %d s, and not now: %s",
+			LEASE_MS / 1000, db_error(d->admin.db)->message);
+	if (d->lapsed)
+		complain(
+			"the pause was not renewed in time, so global transactions may have run beside the command");
+}
+
 static int drain(struct drain *d, char **command)
 {
 	static const int caught[] = { SIGCHLD, SIGHUP, SIGINT, SIGQUIT,
 				      SIGTERM };
-	const struct capture_state *state = &d->admin.state;
+	const uint64_t until_ms = clock_ms() + d->admin.wait_ms;
+	bool is_drained;
 	int status;
 
-	if (state->mode != CAPTURE_ON ||
-	    (state->version > 0 && state->version < CAPTURE_VERSION_DRAIN)) {
-		complain(
-			"the command was not started, because %s; run \"treaty at install\" first",
-			state->mode != CAPTURE_ON
-				? "this database does not use capture"
-				: "the functions of capture are too old for a drain");
-		return EXIT_NOT_STARTED;
-	}
 	(void)signal(SIGCHLD,
 		     SIG_DFL); /* if ignored, there would be no status */
 	(void)sigemptyset(&d->signals);
@@ -248,23 +329,13 @@ static int drain(struct drain *d, char **command)
 			(void)sigaddset(&d->signals, caught[i]);
 	}
 	(void)sigprocmask(SIG_BLOCK, &d->signals, &d->old_mask);
-	if (name_drain(d) != OK || set_lease(d, LEASE_MS) != OK) {
-		complain("the command was not started: %s",
-			 db_error(d->admin.db)->message);
+	if (!start_pause(d, until_ms))
 		return EXIT_NOT_STARTED;
-	}
-
-	status = await_blockers(d);
-	if (status == EXIT_OK)
+	status = await_blockers(d, until_ms);
+	is_drained = status == EXIT_OK;
+	if (is_drained)
 		status = run_command(d, command);
-
-	if (set_lease(d, 0) != OK)
-		complain(
-			"the pause ends by itself within %d s, and not now: %s",
-			LEASE_MS / 1000, db_error(d->admin.db)->message);
-	if (d->lapsed)
-		complain(
-			"the pause was not renewed in time, so global transactions may have run beside the command");
+	end_pause(d, is_drained);
 	return status;
 }
 
@@ -296,7 +367,8 @@ int command_at_drain(struct cli *c, int argc, char **argv)
 		return EXIT_USAGE;
 	}
 	d.dsn = a.words[0];
-	rc = admin_open(&d.admin, c, d.dsn, timeout) == EXIT_OK
+	rc = admin_connect(&d.admin, c, d.dsn, timeout) == EXIT_OK &&
+			     can_pause(&d)
 		     ? drain(&d, argv + a.argc + 1)
 		     : EXIT_NOT_STARTED;
 	db_free(d.admin.db);

@@ -4,6 +4,7 @@
 #include "tc/cli/capture/admin.h"
 #include "tc/cli/capture/report.h"
 #include "tc/cli/capture/service_roles.h"
+#include "tc/cli/mysql/service_role.h"
 #include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "undo/quote.h"
@@ -13,6 +14,9 @@
 /*
  * treaty at install and treaty at uninstall.
  */
+
+/* MySQL: a session that its client has just closed is still listed. */
+#define SESSIONS_WAIT_MS 2000
 
 static const unsigned char script[] = {
 #include "capture/script.inc"
@@ -297,10 +301,38 @@ static int install(struct admin *a, const struct install_options *o)
 	return rc == EXIT_OK ? print_result(a, o) : rc;
 }
 
+static int install_on_mysql(struct admin *a, const struct install_options *o)
+{
+	if (o->service_roles && *o->service_roles && !o->grant && !o->exclude &&
+	    !o->version_columns && !o->allow_publication &&
+	    !o->native_library && !o->no_native)
+		return service_role_install(a, o->service_roles);
+	complain(
+		"capture needs PostgreSQL; on MySQL and MariaDB, give --service-role LOGIN and no option of capture");
+	return EXIT_USAGE;
+}
+
+static int connect_and_install(struct cli *c, const char *dsn, const char *wait,
+			       const struct install_options *o)
+{
+	struct admin admin;
+	int rc = admin_connect(&admin, c, dsn, wait ? wait : "30s");
+
+	if (rc == EXIT_OK && admin_is_mysql(&admin)) {
+		if (!wait)
+			admin.wait_ms = SESSIONS_WAIT_MS;
+		rc = install_on_mysql(&admin, o);
+	} else if (rc == EXIT_OK) {
+		rc = install(&admin, o);
+	}
+	db_free(admin.db);
+	return rc;
+}
+
 int command_at_install(struct cli *c, int argc, char **argv)
 {
 	const char *grant = NULL, *exclude = NULL, *versions = NULL;
-	const char *roles = NULL, *wait = "30s";
+	const char *roles = NULL, *wait = NULL;
 	struct install_options o = { .allow_publication = false };
 	bool print_sql = false, native = false;
 	const struct option options[] = {
@@ -324,7 +356,6 @@ int command_at_install(struct cli *c, int argc, char **argv)
 			  .n_options = ARRAY_LEN(options),
 			  .words_max = 1,
 			  .anonymous = true };
-	struct admin admin;
 	int rc;
 
 	if (!args_begin(c, "at install", &a, &rc))
@@ -356,11 +387,7 @@ int command_at_install(struct cli *c, int argc, char **argv)
 		complain("at install needs a DSN, or --sql");
 		return EXIT_USAGE;
 	}
-	rc = admin_connect(&admin, c, a.words[0], wait);
-	if (rc == EXIT_OK)
-		rc = install(&admin, &o);
-	db_free(admin.db);
-	return rc;
+	return connect_and_install(c, a.words[0], wait, &o);
 }
 
 /* ---- uninstall ---- */
@@ -431,7 +458,14 @@ int command_at_uninstall(struct cli *c, int argc, char **argv)
 
 	if (!args_begin(c, "at uninstall", &a, &rc))
 		return rc;
-	rc = admin_open(&admin, c, a.words[0], wait);
+	rc = admin_connect(&admin, c, a.words[0], wait);
+	if (rc == EXIT_OK && admin_is_mysql(&admin)) {
+		rc = service_role_uninstall(&admin);
+		db_free(admin.db);
+		return rc;
+	}
+	if (rc == EXIT_OK)
+		rc = admin_read_state(&admin);
 	installed = admin.state.mode != CAPTURE_ABSENT;
 	if (rc == EXIT_OK && installed)
 		rc = uninstall(&admin);

@@ -48,6 +48,10 @@ bool exam_knows_proxy(struct exam *e, enum finding_code code);
 
 void exam_safeguards(struct exam *e);
 
+/* ---- direct_writes.c: who can write past Treaty on MySQL and MariaDB ---- */
+
+void exam_direct_writes(struct exam *e);
+
 /* ---- deadlocks.c: what the deadlock detector needs ---- */
 
 void exam_deadlocks(struct exam *e);

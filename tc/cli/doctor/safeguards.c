@@ -278,6 +278,8 @@ void exam_safeguards(struct exam *e)
 	if (!e->capture->in_use) {
 		check_parser_reads(e);
 		check_strict_proxy(e);
+		if (db_dialect(e->db) == DIALECT_MYSQL)
+			exam_direct_writes(e);
 		exam_deadlocks(e);
 		return;
 	}

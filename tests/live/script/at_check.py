@@ -230,7 +230,7 @@ CREATE FUNCTION restock() RETURNS int DETERMINISTIC BEGIN UPDATE plain SET n = n
         said = run(0, dsn, "--tables", "cart")
         check(
             "only PostgreSQL has capture",
-            ".restock\n" in said and ("treaty at install" in said) == (dsn == postgresql),
+            ".restock\n" in said and ("capture" in said) == (dsn == postgresql),
             said,
         )
         check("the advice to trust names its cost", "stay after a rollback" in run(9, dsn, "--tables", "audited"))

@@ -34,6 +34,7 @@ SAFE_PROXY = ("--version-columns=account.version",)
 w = ProxyWorld(*sys.argv[1:5])
 PG, MY = w.kinds
 PG_PORT, POOLER_PORT = urlsplit(w.dsn[PG]).port, free_port()
+MY_SHOP = w.dsn[MY].replace("//treaty:", "//shop:")
 CONFIG = Path(w.folder, "treaty.conf")
 
 
@@ -83,8 +84,8 @@ def doctor(*argv, **variables):
 
 
 def not_ok(*argv, **variables):
-    """Without the codes that are never ok with this treatyd."""
-    standing = {"agents_auth": "warning", "webhook": "warning"}
+    """Without the codes that are never ok with this treatyd, or for a service's login."""
+    standing = {"agents_auth": "warning", "webhook": "warning", "other_writers": "not_checked"}
     standing |= {} if argv else {"database": "not_checked"}
     return {f["code"]: f for f in doctor(*argv, **variables) if f["status"] not in ("ok", standing.get(f["code"]))}
 
@@ -108,7 +109,7 @@ def await_agents(n):
 def proxied(*options, kind=MY):
     proxy = w.proxy(*options, databases=[w.dsn[kind]])
     await_agents(len(agents) + 1)
-    yield proxy.dsn[kind]
+    yield with_port(MY_SHOP, proxy.ports[MY]) if kind == MY else proxy.dsn[kind]
     check("the doctor causes no refusal", "refused" not in proxy.log(), proxy.log())
     proxy.stop()
     await_agents(len(agents))
@@ -130,7 +131,7 @@ def the_safe_setup_passes_and_the_pool_stays_as_it_was():
         expect(
             {}, POOLED, dsn, TREATY_COORDINATOR_URL=f"http://127.0.0.1:{free_port()},{ENV['TREATY_COORDINATOR_URL']}"
         )
-        said = shell(f"treaty doctor --data-dir {w.tc.data} {POOLED} {dsn}").stdout
+        said = shell(f"treaty doctor --data-dir {w.tc.data} --ignore other_writers {POOLED} {dsn}").stdout
         check("the verdict", "\nNo problem found." in said, said)
         check("whose rights it checked", "the rights of this URL's user" in said, said)
     last = shell(f"treaty doctor {POOLED}").stdout.splitlines()[-1]
@@ -144,7 +145,7 @@ def what_it_cannot_see_is_never_ok():
     hidden = dict.fromkeys(("receipt_targets", "agents_auth", "webhook", "hold", "store_replication"), "not_checked")
     expect(hidden, POOLED, "--token-file", ENV["TREATY_TOKEN_FILE"])
     with proxied(*SAFE_PROXY):
-        expect(dict.fromkeys(("strict", "waiting_reads", "version_columns"), "not_checked"), w.dsn[MY])
+        expect(dict.fromkeys(("strict", "waiting_reads", "version_columns"), "not_checked"), MY_SHOP)
     admin("REVOKE SELECT ON pg_stat_activity FROM PUBLIC; REVOKE SELECT ON barrier FROM shop")
     expect(dict.fromkeys(("old_sessions", "vacuum_blocked", "purge"), "not_checked"), POOLED)
     admin("GRANT SELECT ON pg_stat_activity TO PUBLIC; GRANT SELECT ON barrier TO shop")
@@ -158,7 +159,7 @@ def a_right_setup_with_one_treatyd_is_safe():
     admin("CREATE ROLE owners; GRANT ALL ON account, barrier TO owners; GRANT owners TO shop")
     admin("ALTER ROLE shop SET role = owners; CREATE ROLE proxied LOGIN IN ROLE shop")
     reconnect()
-    command = f"treaty doctor --token-file {ADMIN_TOKEN} --ignore agents_auth,webhook "
+    command = f"treaty doctor --token-file {ADMIN_TOKEN} --ignore agents_auth,webhook,other_writers "
     with proxied(*SAFE_PROXY) as dsn:
         said = shell(f"{command} {POOLED} {dsn}").stdout
         check("the verdict", "\nThis setup is safe." in said, said)
@@ -243,7 +244,8 @@ def a_wrong_server_database_or_grant():
     wrong = f"http://127.0.0.1:{free_port()}"
     unknown = dict.fromkeys(("token", "database"), "not_checked")
     expect({"coordinator": "problem"} | unknown, "--data-dir", w.tc.data, TREATY_COORDINATOR_URL=wrong)
-    w.sql(w.dsn[MY], f"CREATE DATABASE s2; USE s2; {ACCOUNT}")
+    w.sql(w.dsn[MY], f"CREATE DATABASE s2; USE s2; {ACCOUNT} GRANT ALL ON s2.* TO shop")
+    w.tc.good("at", "install", urlsplit(w.dsn[MY])._replace(path="/s2").geturl(), "--service-role", "shop")
     with proxied(*SAFE_PROXY) as dsn:
         fix = expect({"tables": "problem", "agents": "not_checked"}, urlsplit(dsn)._replace(path="/s2").geturl())
         check("the fix", fix.startswith("--database"), fix)
@@ -562,6 +564,11 @@ admin(
 for each in w.kinds:
     w.sql(w.dsn[each], ACCOUNT + ";".join(treaty.DBAPIBarrier(None, each).ddl()))
 shell('treaty at install "$ADMIN_DSN" --grant agent --service-role shop --version-columns account.version')
+w.sql(w.dsn[MY], "CREATE USER shop IDENTIFIED BY 'treaty'; GRANT ALL ON test.* TO shop; GRANT PROCESS ON *.* TO shop")
+if "MariaDB" not in w.sql(w.dsn[MY], "SELECT VERSION()"):
+    w.sql(w.dsn[MY], "GRANT SELECT ON performance_schema.data_lock_waits TO shop")
+w.tc.good("at", "install", w.dsn[MY], "--service-role", "shop")
+w.sql(MY_SHOP, "DO 0")  # fills MySQL's cache of the password
 start_pooler()
 agents = [start_agent(dsn) for dsn in (w.dsn[MY], url("agent"), url("agent"))]
 await_agents(3)

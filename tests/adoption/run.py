@@ -48,9 +48,8 @@ class Service:
         self.is_mysql, self.proxy_port = server.startswith("mysql"), free_port()
         self.admin = urlsplit(server)._replace(path=name).geturl()
         self.old_url = self.job_url = self.admin.replace("treaty@", name + "@", not self.is_mysql)
-        self.new_url = (
-            with_port(self.admin, self.proxy_port) if self.is_mysql else self.admin.replace("treaty@", name + "_tx@")
-        )
+        self.dsn = self.admin.replace("//treaty", f"//{name}_tx")
+        self.new_url = with_port(self.dsn, self.proxy_port) if self.is_mysql else self.dsn
         owned = f"CREATE ROLE {name} LOGIN; CREATE DATABASE {name} OWNER {name}"
         w.sql(server, f"CREATE DATABASE {name}" if self.is_mysql else owned)
         tables = "".join(f"CREATE TABLE {table} (id int PRIMARY KEY, n int);" for table in (counters, entries))
@@ -62,11 +61,11 @@ class Service:
         self.lock, self.job_lock, self.added, self.conflicts = threading.Lock(), threading.Lock(), Counter(), 0
 
     def argv(self, words):
-        (line,) = (line for line in COMMANDS if words in line)
+        (line,) = (line for line in COMMANDS if re.search(words, line))
         unused.discard(line)
         text = Template(line.replace("shop", self.name)).substitute(
             ADMIN_DSN=self.admin,
-            DSN=self.admin,
+            DSN=self.dsn,
             AGENT_DSN=self.admin.replace("treaty@", self.name + "_agent@"),
             DATABASE_URL=self.new_url,
             PROXY=f"mysql://127.0.0.1:{self.proxy_port}",
@@ -79,16 +78,19 @@ class Service:
         return output(*self.argv(words), env=env or self.w.tc.environment(), cwd=self.w.folder)
 
     def prepare(self):
-        for words in ["at check"] if self.is_mysql else ["CREATE ROLE", "at install", "GRANT"]:
+        if self.is_mysql:
+            grants = f"ALL ON {self.name}.*", "PROCESS ON *.*", "SELECT ON performance_schema.data_lock_waits"
+            self.w.sql(self.admin, f"CREATE USER {self.name}_tx IDENTIFIED BY 'treaty'")
+            self.w.sql(self.admin, ";".join(f"GRANT {grant} TO {self.name}_tx" for grant in grants))
+        for words in ["at install.*_tx$", "at check"] if self.is_mysql else ["CREATE ROLE", "--grant", "GRANT"]:
             self.run(words)
-        argv = self.argv("treaty-proxy" if self.is_mysql else "treaty agent")
+        argv = self.argv("treaty proxy" if self.is_mysql else "treaty agent")
         self.daemon = Process(argv, f"{self.w.folder}/{self.name}-agent.log", self.env).start()
         self.daemon.says("proxy ready" if self.is_mysql else "agent ready")
 
     def unprepare(self):
         check_equal("the agent's exit status", self.daemon.stop(), 0)
-        if not self.is_mysql:
-            self.run("at uninstall")
+        self.run("at uninstall")
         self.w.sql(self.admin, DROP_TABLES)
         if not self.is_mysql:
             self.run("DROP ROLE")

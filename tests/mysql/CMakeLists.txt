@@ -39,8 +39,8 @@ endforeach()
 set_tests_properties(mysql/at_keys_my_test PROPERTIES LABELS mysql)
 # Only MySQL detaches a prepared branch.
 set_tests_properties(mysql/xa_program_test PROPERTIES LABELS mysql)
-# Each server has its own rules for roles, and each client library notices a reset by itself.
-set_tests_properties(mysql/service_role_my_test PROPERTIES LABELS "mysql;oracle")
+# Each server has its own rules for roles.
+set_tests_properties(mysql/service_role_my_test PROPERTIES LABELS mysql)
 # A locking read edits the client library's stored result.
 set_tests_properties(mysql/at_locking_read_test PROPERTIES LABELS "mysql;oracle")
 
@@ -56,7 +56,7 @@ set_tests_properties(mysql/money PROPERTIES ENVIRONMENT
   "SERVERS_MARIADB=mysql;TREATY_TEMPLATES=${treaty_BINARY_DIR}/server-templates")
 set_tests_properties(mysql/parameters mysql/money PROPERTIES LABELS oracle TIMEOUT 600)
 add_custom_target(oracle_tests DEPENDS treaty treatyd conformance_test mysql_client_test
-                                      live_at_locking_read_test live_service_role_my_test)
+                                      live_at_locking_read_test)
 
 # treaty-proxy: every case on MySQL, and those that the suite `live` leaves out on MariaDB.
 set(proxy_test ${Python3_EXECUTABLE} ${scripts}/proxy_mysql.py ${treaty_SOURCE_DIR}

@@ -1,7 +1,7 @@
 -- The rollback of a global transaction. undo(), at the end, is its entry point.
 
 -- The targets of some steps as a trigger would record them, whatever their spelling. With
--- `count_on`, each version column gets the table's value plus one.
+-- `count_on`, each version goes on from the table's value.
 CREATE OR REPLACE FUNCTION treaty_at.spell(steps treaty_at.step[], count_on boolean)
 RETURNS TABLE (n int, key text, image text) LANGUAGE plpgsql AS $$
 DECLARE
@@ -12,19 +12,20 @@ DECLARE
           FROM pg_catalog.unnest($1) OFFSET 0) s,
          LATERAL (SELECT {columns}) r$sql$;
   t record;
+  versions name[];
   columns text;
   keys_sql text;
   images_sql text;
 BEGIN
   FOR t IN
-    SELECT rel, array_agg(s) AS own FROM unnest(steps) s WHERE target IS NOT NULL GROUP BY rel
+    SELECT rel, array_agg(s) AS own, max(changed) AS written FROM unnest(steps) s WHERE target IS NOT NULL GROUP BY rel
   LOOP
-    SELECT string_agg(treaty_at.fill(
-      CASE WHEN count_on AND treaty_at.is_listed('version_columns', t.rel, '.' || attname)
-                AND treaty_at.base_type(atttypid) = ANY ('{int2,int4,int8,numeric}'::regtype[])
-           THEN '((s.found).{name} + 1)::{type} AS {name}' ELSE '(s.target).{name}' END,
-      'name', quote_ident(attname), 'type', format_type(atttypid, atttypmod)), ', ' ORDER BY attnum)
-    INTO columns FROM pg_attribute WHERE attrelid = t.rel AND attnum > 0 AND NOT attisdropped;
+    versions := CASE WHEN count_on THEN treaty_at.version_columns(t.rel) END;
+    CONTINUE WHEN versions = '{}';
+    SELECT string_agg(format('%s AS %I', CASE WHEN attname = ANY (versions)
+      THEN treaty_at.advanced_sql(t.written, a, '(s.target)', '(s.found)') ELSE format('(s.target).%I', attname) END,
+      attname), ', ' ORDER BY attnum)
+    INTO columns FROM pg_attribute a WHERE attrelid = t.rel AND attnum > 0 AND NOT attisdropped;
 
     keys_sql := treaty_at.fill(template, 'table', t.rel::text, 'columns', columns,
       'output', format('ROW(%s)', treaty_at.list_sql('r', treaty_at.key_columns(t.rel))));
@@ -49,10 +50,10 @@ BEGIN
         FROM unnest(steps) s JOIN unnest(resolved, targets) r (n, target) USING (n) WHERE dirty))
     ), counted AS (
       SELECT * FROM treaty_at.spell(count_on => true, steps => ARRAY(
-        SELECT treaty_at.new_step(n, rel, target => coalesce(chosen.image, s.target),
+        SELECT treaty_at.new_step(n, rel, changed, target => coalesce(chosen.image, s.target),
                                   found => s.found)
         FROM unnest(steps) s LEFT JOIN chosen USING (n)
-        WHERE s.found IS NOT NULL
+        WHERE s.found IS NOT NULL AND s.target_key = s.expected_key
           AND (NOT dirty OR chosen.image = s.target OR n = ANY (by_columns)))))
     SELECT treaty_at.new_step(n, rel, changed, place => place,
       target_key => coalesce(counted.key, chosen.key, target_key),
@@ -82,13 +83,12 @@ RETURNS treaty_at.step[] LANGUAGE plpgsql AS $$
 DECLARE
   is_untouched boolean := cardinality(resolved) = 0
                           AND NOT EXISTS (SELECT FROM treaty_at.bypassed WHERE xid = me);
-  counts_versions boolean := treaty_at.settings() -> 'version_columns' <> '[]';
   steps treaty_at.step[];
   tables regclass[];
   as_replica boolean := false;
   resume text;
 BEGIN
-  IF is_untouched AND NOT counts_versions THEN
+  IF is_untouched THEN
     IF treaty_at.revert_updates(me) THEN
       PERFORM treaty_at.keep_undone(me);
       PERFORM treaty_at.release(me);
@@ -118,7 +118,7 @@ BEGIN
     PERFORM treaty_at.run_ddl(resume);
     RETURN steps;
   END IF;
-  IF cardinality(resolved) > 0 OR counts_versions THEN
+  IF cardinality(resolved) > 0 OR EXISTS (SELECT FROM unnest(tables) t WHERE treaty_at.version_columns(t) <> '{}') THEN
     steps := treaty_at.retarget(steps, resolved, targets, by_columns);
     steps := treaty_at.locate(treaty_at.net(steps));
   END IF;

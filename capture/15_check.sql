@@ -289,7 +289,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET j
   UNION ALL
   SELECT false,
          format('the %s %s matches nothing',
-                CASE list WHEN 'exclude' THEN 'excluded name' ELSE 'integer version column' END,
+                CASE list WHEN 'exclude' THEN 'excluded name' ELSE 'version column' END,
                 entry),
          'check its spelling, unless the table comes later'
   FROM unnest('{exclude,version_columns}'::text[]) list,
@@ -299,7 +299,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET j
          LATERAL (SELECT '' WHERE list = 'exclude' UNION ALL SELECT '.' || attname FROM pg_attribute
                   WHERE list <> 'exclude' AND attrelid = c.oid AND attnum > 0
                     AND entry LIKE '%' || attname
-                    AND treaty_at.base_type(atttypid) = ANY ('{int2,int4,int8,numeric}'::regtype[])
+                    AND treaty_at.base_type(atttypid) = ANY ('{int2,int4,int8,numeric,timestamp,timestamptz}'::regtype[])
          ) s (suffix)
     WHERE c.relkind IN ('r', 'p', 'f')
       AND entry IN (c.relname || suffix, '*' || suffix, n.nspname || '.' || c.relname || suffix,

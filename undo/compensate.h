@@ -201,18 +201,26 @@ MUST_CHECK int plan_accept_restored(struct plan *p, struct bytes report);
 /*
  * Before the first read: the setting undo_columns could name this table. If it is `listed`, a
  * row that the branch only updated is compared and restored only in the columns that the branch
- * changed. Otherwise the difference says where that would have helped. `automatic` flags the
- * columns that the server sets at every UPDATE; it is borrowed, and may be NULL.
+ * changed. Otherwise the difference says where that would have helped.
  */
-void plan_offer_columns(struct plan *p, size_t table, bool listed,
-			const bool *automatic);
+void plan_offer_columns(struct plan *p, size_t table, bool listed);
+
+/* One row's values of a version: before the branch, as its last UPDATE left it, and now. */
+struct plan_version {
+	struct value before, after, now;
+};
+
+/* May replace *value, which starts as the restored one. OK or E_NOMEM. */
+typedef int plan_advance_fn(void *ctx, const struct plan_version *row,
+			    struct value *value);
 
 /*
- * Before the first read: this integer column is a version for optimistic locking. It is not
- * compared, and the undo of an UPDATE increments it. If it were restored, the next writer would
- * reuse the number under which others have read the undone values. E_NOMEM.
+ * Before the first read: this column is a version, such as a counter for optimistic locking. It
+ * is not compared, and `choose` gives it its value in the undo of an UPDATE. If it were restored,
+ * the next writer would reuse the number under which others have read the undone values. E_NOMEM.
  */
-MUST_CHECK int plan_count_version(struct plan *p, size_t table, size_t column);
+MUST_CHECK int plan_advance(struct plan *p, size_t table, size_t column,
+			    plan_advance_fn *choose, void *ctx);
 
 /* Whether plan_offer_columns() has spared this row from being dirty. */
 bool plan_is_rebased(const struct plan *p, size_t table, const struct row *key);

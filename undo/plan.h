@@ -74,14 +74,20 @@ struct touches {
 	size_t table;
 };
 
+/* The arguments of plan_advance(). */
+struct plan_advance {
+	plan_advance_fn *choose;
+	void *ctx;
+};
+
 struct plan_table {
 	const struct table *was;
 	bool overriding;
 	bool primary;                     /* see plan_use_primary() */
 	bool unstable;                    /* see plan_distrust_rowids() */
 	bool columns_offered, by_columns; /* see plan_offer_columns() */
-	const bool *automatic;
-	const char *doubt;         /* see plan_doubt_table() */
+	struct plan_advance *advances;    /* beside the columns, or NULL */
+	const char *doubt;                /* see plan_doubt_table() */
 	struct subject **subjects; /* not idle, in order of first touch */
 	size_t n;
 	size_t read; /* so many of them are asked for or read */
@@ -131,6 +137,9 @@ bool plan_columns_match(const struct plan *p, const struct subject *s,
 			const struct row *image);
 /* For such a row: gives the other columns of its images their present values. E_NOMEM. */
 MUST_CHECK int plan_rebase(struct plan *p, struct subject *s);
+/* The row `to` of an UPDATE, with the values that plan_advance() chooses. NULL: out of memory. */
+const struct row *plan_advanced_row(struct plan *p, const struct subject *s,
+				    const struct row *to);
 /* Reverts the branch's change of the `given` columns in `values`, which start as the present
  * row's. E_INVALID: one of them cannot be computed. E_NOMEM. */
 MUST_CHECK int plan_give_back(struct plan *p, const struct subject *s,

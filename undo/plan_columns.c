@@ -5,41 +5,73 @@
  * Undoes an UPDATE column by column, for the tables of the setting undo_columns. The row's
  * images are rebased: each column that the branch left alone gets its present value. The
  * rest of the plan then compares and writes whole rows, as it does for any table.
- * The setting version_columns takes a column out of that comparison, too.
+ * A version is out of that comparison, too.
  */
 
-void plan_offer_columns(struct plan *p, size_t table, bool listed,
-			const bool *automatic)
+void plan_offer_columns(struct plan *p, size_t table, bool listed)
 {
 	struct plan_table *t = &p->tables[table];
 
 	t->columns_offered = true;
 	t->by_columns = listed;
-	t->automatic = automatic;
 }
 
-int plan_count_version(struct plan *p, size_t table, size_t column)
+int plan_advance(struct plan *p, size_t table, size_t column,
+		 plan_advance_fn *choose, void *ctx)
 {
-	const struct table *was = p->tables[table].was;
-	struct column *columns =
-		arena_array(p->arena, was->n_columns, sizeof *columns);
+	struct plan_table *t = &p->tables[table];
+	const size_t n = t->was->n_columns;
+	struct column *columns = arena_array(p->arena, n, sizeof *columns);
 	struct table *copy = arena_alloc(p->arena, sizeof *copy);
 
-	if (!columns || !copy)
+	if (!t->advances)
+		t->advances = arena_array(p->arena, n, sizeof *t->advances);
+	if (!columns || !copy || !t->advances)
 		return E_NOMEM;
-	memcpy(columns, was->columns, was->n_columns * sizeof *columns);
-	columns[column].stamped = columns[column].counted = true;
-	*copy = *was;
+	memcpy(columns, t->was->columns, n * sizeof *columns);
+	columns[column].stamped = columns[column].version = true;
+	*copy = *t->was;
 	copy->columns = columns;
-	p->tables[table].was = copy;
+	t->was = copy;
+	t->advances[column] = (struct plan_advance){ choose, ctx };
 	return OK;
 }
 
-static bool is_branch_column(const struct plan_table *t,
-			     const struct subject *s, size_t column)
+const struct row *plan_advanced_row(struct plan *p, const struct subject *s,
+				    const struct row *to)
 {
-	if (t->automatic && t->automatic[column])
-		return false;
+	const struct plan_table *t = &p->tables[s->table];
+	const size_t n = t->was->n_columns;
+	/* The branch may have deleted the row after its UPDATE. */
+	const struct row *after =
+		s->last->after ? s->last->after : s->last->before;
+	struct value *values;
+	struct row *row;
+
+	if (!t->advances || !s->first->before || !after)
+		return to;
+	values = arena_array(p->arena, n, sizeof *values);
+	row = arena_alloc(p->arena, sizeof *row);
+	if (!values || !row)
+		return NULL;
+	memcpy(values, to->values, n * sizeof *values);
+	for (size_t c = 0; c < n; c++) {
+		const struct plan_advance *a = &t->advances[c];
+		const struct plan_version version = {
+			s->first->before->values[c], after->values[c],
+			(s->now ? s->now : after)->values[c]
+		};
+
+		if (a->choose && !(s->typed && s->typed[c]) &&
+		    a->choose(a->ctx, &version, &values[c]) != OK)
+			return NULL;
+	}
+	*row = (struct row){ values, to->lock_text };
+	return row;
+}
+
+static bool is_branch_column(const struct subject *s, size_t column)
+{
 	for (const struct touch *k = s->first; k; k = k->next)
 		if (!value_equal(k->before->values[column],
 				 k->after->values[column]))
@@ -66,7 +98,7 @@ bool plan_columns_match(const struct plan *p, const struct subject *s,
 			return false;
 	for (size_t c = 0; c < t->was->n_columns; c++)
 		if (!is_uncompared(&t->was->columns[c]) &&
-		    is_branch_column(t, s, c) &&
+		    is_branch_column(s, c) &&
 		    !value_equal(s->now->values[c], image->values[c]))
 			return false;
 	return true;
@@ -97,7 +129,7 @@ int plan_rebase(struct plan *p, struct subject *s)
 		return E_NOMEM;
 	for (size_t c = 0; c < t->was->n_columns; c++)
 		kept[c] = !is_uncompared(&t->was->columns[c]) &&
-			  !is_branch_column(t, s, c);
+			  !is_branch_column(s, c);
 	for (struct touch *k = s->first; k; k = k->next) {
 		const struct row *before = rebase_image(p, s, k->before, kept);
 		const struct row *after = rebase_image(p, s, k->after, kept);

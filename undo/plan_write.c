@@ -242,6 +242,9 @@ static size_t collect(struct plan *p, size_t max, size_t *at,
 			p->rows[n] = restamp_target(p, t, s);
 		else
 			p->rows[n] = s->to ? s->to : s->from;
+		if (p->rows[n] && s->from && s->to)
+			p->rows[n] =
+				plan_advanced_row(p, s->subject, p->rows[n]);
 		if (!p->rows[n++])
 			return 0;
 		--*at;

@@ -22,6 +22,7 @@ static const struct {
 	{ "stamped", offsetof(struct column, stamped) },
 	{ "conditional", offsetof(struct column, conditional) },
 	{ "overwritten", offsetof(struct column, overwritten) },
+	{ "version", offsetof(struct column, version) },
 };
 
 static bool *flag_of(struct column *c, size_t i)
@@ -74,6 +75,7 @@ static void put_column(struct buf *out, struct column c)
 		buf_put_text(out, ",\"charset\":");
 		json_put_bytes(out, c.charset);
 	}
+	c.stamped |= c.version;
 	for (size_t i = 0; i < ARRAY_LEN(flags); i++)
 		if (*flag_of(&c, i))
 			buf_printf(out, ",\"%s\":true", flags[i].name);

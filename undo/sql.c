@@ -458,7 +458,7 @@ bool sql_restamps(const struct table *t, size_t column, const struct row *from,
 			 (c->class == VALUE_INT || c->class == VALUE_NUMBER ||
 			  c->class == VALUE_FLOAT);
 
-	if (c->counted)
+	if (c->version)
 		return false;
 	if (c->conditional)
 		return true;
@@ -475,7 +475,7 @@ static bool is_updated(const struct sql *s, const struct table *t,
 	if (s->restamp)
 		return sql_restamps(t, column, from, to);
 	return from == to ? t->columns[column].overwritten
-			  : !t->columns[column].counted &&
+			  : t->columns[column].version ||
 				    !value_equal(from->values[column],
 						 to->values[column]);
 }
@@ -529,23 +529,6 @@ static void put_times_differ(struct sql *s, const struct table *t,
 	buf_put_char(&s->text, ')');
 }
 
-/* Continues a SET list with `between`. A correction of a row does not count again. */
-static void put_increments(struct sql *s, const struct table *t,
-			   const char *between, const char *qualifier,
-			   bool corrects)
-{
-	for (size_t i = 0; !corrects && i < t->n_columns; i++) {
-		if (!t->columns[i].counted)
-			continue;
-		buf_put_text(&s->text, between);
-		put_name(s, t, i);
-		buf_printf(&s->text, " = %s", qualifier);
-		put_name(s, t, i);
-		buf_put_text(&s->text, " + 1");
-		between = ", ";
-	}
-}
-
 int sql_update(struct sql *s, const struct table *t,
 	       const struct row *const *from, const struct row *const *to,
 	       size_t n)
@@ -566,7 +549,6 @@ int sql_update(struct sql *s, const struct table *t,
 		put_param(s, t, i, to[0]->values[i]);
 		between = ", ";
 	}
-	put_increments(s, t, between, "", s->restamp || from[0] == to[0]);
 	put_where(s, t, from, 1);
 	if (s->restamp)
 		put_times_differ(s, t, changed, to[0]);
@@ -622,8 +604,6 @@ int sql_update_all(struct sql *s, const struct table *t,
 		buf_printf(&s->text, " = treaty_v.column%zu", ++column);
 		between = ", ";
 	}
-	put_increments(s, t, between, "treaty_t.",
-		       s->restamp || from[0] == to[0]);
 	buf_put_text(&s->text, " FROM (VALUES ");
 	for (size_t i = 0; i < n; i++) {
 		buf_put_text(&s->text, i ? ", " : "");

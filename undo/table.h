@@ -42,8 +42,9 @@ struct column {
 	/* It is stamped with a time, and only at some UPDATEs, so another UPDATE
 	 * can write the old time back. */
 	bool conditional;
-	/* With .stamped, and never stored: the undo's own UPDATE increments it. */
-	bool counted;
+	/* The undo advances it; see plan_advance(). A record and a plan have it as .stamped
+	 * too, so that no agent compares it. */
+	bool version;
 	bool overwritten; /* a trigger sets it at an INSERT */
 	/* Key columns: values that are equal for the database may be spelled
 	 * differently (collation, citext, padding). Then each row brings the

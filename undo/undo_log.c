@@ -50,9 +50,11 @@ static const char *const postgres[UNDO_LOG_TEXTS] = {
 		"encode(sha256(body), 'hex') || chr(10), 'UTF8') || body, 0, "
 		"now() AT TIME ZONE 'UTC', now() AT TIME ZONE 'UTC' "
 		"FROM treaty_record",
-	[UNDO_LOG_SELECT] = "SELECT part, context, rollback_info, log_status "
-			    "FROM @ WHERE xid = %varchar AND branch_id = "
-			    "%bigint ORDER BY part FOR UPDATE",
+	[UNDO_LOG_SELECT] =
+		"SELECT part, context, rollback_info, log_status, log_created, "
+		"clock_timestamp() AT TIME ZONE 'UTC' "
+		"FROM @ WHERE xid = %varchar AND branch_id = "
+		"%bigint ORDER BY part FOR UPDATE",
 	[UNDO_LOG_DELETE] = "DELETE FROM @ WHERE xid = %varchar AND "
 			    "branch_id = %bigint ",
 	[UNDO_LOG_DEFEND] =
@@ -119,7 +121,8 @@ static const char *const mysql[UNDO_LOG_TEXTS] = {
 		"utc_timestamp(6), utc_timestamp(6))",
 	[UNDO_LOG_INSERT_MADE] = "",
 	[UNDO_LOG_SELECT] =
-		"SELECT part, context, rollback_info, log_status "
+		"SELECT part, context, rollback_info, log_status, log_created, "
+		"utc_timestamp(6) "
 		"FROM @ WHERE xid = % AND branch_id = CAST(% AS SIGNED) "
 		"ORDER BY part FOR UPDATE",
 	[UNDO_LOG_DELETE] = "DELETE FROM @ WHERE xid = % AND branch_id = "
@@ -194,9 +197,10 @@ static const char *const sqlite[UNDO_LOG_TEXTS] = {
 		"(SELECT % FROM ^ WHERE coordinator = % ), % , % , % , % , "
 		"% , " SQLITE_NOW ", " SQLITE_NOW ")",
 	[UNDO_LOG_INSERT_MADE] = "",
-	[UNDO_LOG_SELECT] = "SELECT part, context, rollback_info, log_status "
-			    "FROM @ WHERE xid = % AND branch_id = % "
-			    "ORDER BY part",
+	[UNDO_LOG_SELECT] =
+		"SELECT part, context, rollback_info, log_status, NULL, NULL "
+		"FROM @ WHERE xid = % AND branch_id = % "
+		"ORDER BY part",
 	[UNDO_LOG_DELETE] = "DELETE FROM @ WHERE xid = % AND branch_id = % ",
 	[UNDO_LOG_DEFEND] =
 		"INSERT INTO @ (xid, branch_id, part, context, rollback_info, "

@@ -55,8 +55,9 @@ enum undo_log_text {
 	 * branch whose transaction has a row of a later one. xid text,
 	 * coordinator text, branch_id int. */
 	UNDO_LOG_INSERT_MADE,
-	/* xid text, branch_id int -> part, context, rollback_info, log_status in
-	 * the order of parts; locks them where the dialect can. */
+	/* xid text, branch_id int -> part, context, rollback_info, log_status, and on a
+	 * server log_created and the present time in UTC, in the order of parts; locks them
+	 * where the dialect can. */
 	UNDO_LOG_SELECT,
 	/* xid text, branch_id int. */
 	UNDO_LOG_DELETE,

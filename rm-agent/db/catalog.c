@@ -232,6 +232,49 @@ static bool is_referred_to(const struct build *b)
 	return b->out->unseen;
 }
 
+/* Whether a unique index or a foreign key has the column. */
+static bool is_constrained(const struct catalog_table *t, size_t column)
+{
+	for (size_t i = 0; i < t->n_uniques; i++)
+		for (size_t k = 0; k < t->uniques[i].n; k++)
+			if (t->uniques[i].columns[k] == column)
+				return true;
+	for (size_t i = 0; i < t->n_links; i++)
+		for (size_t k = 0; k < t->links[i].n; k++)
+			if (t->links[i].ours[k] == column)
+				return true;
+	return table_is_key(t->table, column);
+}
+
+/* The name that frameworks give the counter of optimistic locking, in any spelling. */
+static bool names_counter(struct bytes name)
+{
+	char word[sizeof "lockversion" + 1] = "";
+
+	for (size_t i = 0, n = 0; i < name.len && n + 1 < sizeof word; i++)
+		if (name.data[i] != '_')
+			word[n++] = (char)name.data[i];
+	return !strcasecmp(word, "lockversion") ||
+	       !strcasecmp(word, "rowversion") || !strcasecmp(word, "optlock");
+}
+
+/* The versions that need no declaration: such counters, and MySQL's ON UPDATE CURRENT_TIMESTAMP.
+ * A trigger that sets or tests one takes the mark away again. */
+static void mark_versions(struct build *b)
+{
+	for (size_t i = 0; b->table->n_key > 0 && i < b->table->n_columns;
+	     i++) {
+		struct column *c = &b->columns[i];
+
+		c->version = (c->class == VALUE_INT || c->class == VALUE_NUMBER
+				      ? names_counter(c->name)
+				      : b->table->dialect == DIALECT_MYSQL &&
+						b->spelled[i].set_by_update) &&
+			     !c->generated && !c->stamped &&
+			     !is_constrained(b->out, i);
+	}
+}
+
 static int finish(struct build *b)
 {
 	struct buf why;
@@ -269,6 +312,7 @@ static int finish(struct build *b)
 						  : why.len),
 				     text);
 	}
+	mark_versions(b);
 	rc = build_triggers(b);
 	for (size_t c = 0;
 	     rc == OK && b->out->keyless && c < b->table->n_columns; c++)

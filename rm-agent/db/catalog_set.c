@@ -48,6 +48,7 @@ static void mark_stamped(struct column *c, bool conditional)
 {
 	c->conditional = conditional && (c->conditional || !c->stamped);
 	c->stamped = true;
+	c->version = false;
 }
 
 static void judge_update(struct build *b, const struct trigger *s,
@@ -56,8 +57,10 @@ static void judge_update(struct build *b, const struct trigger *s,
 	struct bytes name = set->column.text;
 	size_t c = build_find(b, name);
 
-	if (c < b->table->n_columns)
+	if (c < b->table->n_columns) {
 		b->spelled[c].set_by_update = true;
+		b->columns[c].version = false;
+	}
 	if (c == b->table->n_columns || b->columns[c].generated)
 		refuse_set_column(b, ON_UPDATE, s, name,
 				  ", which is generated or does not exist");

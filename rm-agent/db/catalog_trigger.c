@@ -200,6 +200,8 @@ static bool is_predictable(struct build *b, const struct sql_trigger *t,
 	for (size_t c = 0; tested && c < b->table->n_columns; c++) {
 		if (!tested[c])
 			continue;
+		b->columns[c].version =
+			false; /* so the undo writes its old value */
 		if (b->columns[c].generated || b->columns[c].stamped ||
 		    (undone == ON_DELETE_UNDONE &&
 		     build_is_set_at_insert(b, c)) ||

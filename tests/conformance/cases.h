@@ -40,7 +40,7 @@
  *                          text with several statements
  *   -- nothing: yes        protected, but changes no row
  *   -- volatile: yes       what it gives differs from run to run
- *   -- counts: yes         a trigger counts on when it is undone: what a rollback
+ *   -- counts: yes         a version goes on when it is undone: what a rollback
  *                          leaves is not compared, except under capture
  *   -- stdin: TEXT         the row that the client sends to a COPY
  *   -- before: SQL         run before, outside of the global transaction

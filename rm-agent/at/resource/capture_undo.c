@@ -226,8 +226,7 @@ static int offer_columns(struct undoing *u, size_t table)
 				(root.n_rows > 0 &&
 				 undoing_lists_table(
 					 u, db_value(&root, 0, 0).data,
-					 db_value(&root, 0, 1).data)),
-			NULL);
+					 db_value(&root, 0, 1).data)));
 	return rc;
 }
 

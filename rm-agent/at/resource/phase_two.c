@@ -132,6 +132,8 @@ static int decode(struct undoing *u, const struct db_result *rows)
 				   "out of memory");
 	for (size_t i = 0; i < rows->n_rows; i++)
 		parts[i] = db_value(rows, i, 2).data;
+	u->written = db_value(rows, 0, 4);
+	u->clock = db_value(rows, 0, 5);
 	buf_init(&why, &u->arena.as_mem);
 	rc = record_decode(&u->record, &u->arena, bytes_of(u->command->xid),
 			   u->command->branch, parts, rows->n_rows, &limits,
@@ -203,48 +205,6 @@ bool undoing_lists_table(const struct undoing *u, struct bytes schema,
 	return table_list_has(u->r->link.undo_columns, schema, name, BYTES(""));
 }
 
-/* A column that a trigger maintains keeps counting by itself. */
-static int count_versions(struct undoing *u, size_t table)
-{
-	const struct table *t = u->record.tables[table];
-	int rc = OK;
-
-	for (size_t i = 0; rc == OK && t->n_key > 0 && i < t->n_columns; i++) {
-		const struct column *c = &t->columns[i];
-
-		if ((c->class == VALUE_INT || c->class == VALUE_NUMBER) &&
-		    !c->stamped && !c->generated && !table_is_key(t, i) &&
-		    table_list_has(u->r->link.version_columns, t->schema,
-				   t->name, c->name))
-			rc = plan_count_version(u->plan, table, i);
-	}
-	return rc;
-}
-
-/* MySQL's ON UPDATE CURRENT_TIMESTAMP changes at every outside edit too. Counting it among
- * the branch's columns would make the setting useless for such a table. */
-static int offer_columns(struct undoing *u, size_t table)
-{
-	const struct table *t = u->record.tables[table];
-	const struct catalog_table *now = &u->tables[table];
-	bool *automatic =
-		arena_array(&u->arena, t->n_columns, sizeof *automatic);
-
-	if (!automatic)
-		return E_NOMEM;
-	for (size_t c = 0; t->dialect == DIALECT_MYSQL && c < t->n_columns; c++)
-		automatic[c] =
-			(t->columns[c].class == VALUE_TIMESTAMP ||
-			 t->columns[c].class == VALUE_TIMESTAMPTZ) &&
-			now->columns[table_find_column(now->table,
-						       t->columns[c].name)]
-				.set_by_update;
-	plan_offer_columns(u->plan, table,
-			   undoing_lists_table(u, t->schema, t->name),
-			   automatic);
-	return OK;
-}
-
 static int make_plan(struct undoing *u)
 {
 	const char **doubts =
@@ -276,10 +236,13 @@ static int make_plan(struct undoing *u)
 			plan_distrust_rowids(u->plan, i);
 	for (size_t i = 0; rc == OK && i < u->record.n_tables; i++) {
 		plan_doubt_table(u->plan, i, doubts[i]);
-		if (u->r)
-			rc = offer_columns(u, i);
-		if (u->r && rc == OK)
-			rc = count_versions(u, i);
+		if (!u->r)
+			continue;
+		plan_offer_columns(
+			u->plan, i,
+			undoing_lists_table(u, u->record.tables[i]->schema,
+					    u->record.tables[i]->name));
+		rc = undoing_advance_versions(u, i);
 	}
 	if (rc == E_UNSUPPORTED)
 		return undoing_say(u, rc, BRANCH_ROLLBACK_UNRETRYABLE,

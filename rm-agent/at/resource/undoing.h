@@ -22,6 +22,8 @@ struct undoing {
 	struct value ids[2];
 	struct standing standing; /* of the server of .db */
 	struct record record;
+	struct value written,
+		clock; /* the record's time and the database's, in UTC */
 	/* Recognizes values of the record that must not be written; or NULL. */
 	bool (*is_placeholder)(struct value v);
 	struct plan *plan;
@@ -80,6 +82,8 @@ MUST_CHECK int undoing_check(struct undoing *u);
 /* Whether the setting undo_columns names the table. */
 bool undoing_lists_table(const struct undoing *u, struct bytes schema,
 			 struct bytes name);
+/* versions.c: calls plan_advance() for each version of a table of .record. E_NOMEM. */
+MUST_CHECK int undoing_advance_versions(struct undoing *u, size_t table);
 /* Its last step, for a .plan that has its verdicts. */
 MUST_CHECK int undoing_resolve(struct undoing *u);
 /* Restores the rows, after undoing_check() has returned OK. */

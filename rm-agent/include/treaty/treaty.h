@@ -202,8 +202,8 @@ struct treaty_options {
 	 * commas, or "*". NULL: none. Give all agents of a database the same. */
 	const char *undo_columns;
 
-	/* AT mode with the parser: the counters of optimistic locking, which a
-	 * rollback increments instead of restoring. "table.column" or "*.column",
+	/* AT mode with the parser: further counters and times that a rollback
+	 * advances, if the write has raised them. "table.column" or "*.column",
 	 * separated by commas. NULL: none. Give all agents of a database the same. */
 	const char *version_columns;
 

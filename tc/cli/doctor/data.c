@@ -10,9 +10,9 @@
 
 /* ---- version columns ---- */
 
-/* Without case and underscores: the usual names in JPA, Rails, SQLAlchemy, TypeORM and GORM. */
-#define COUNTER_NAMES                                                          \
-	"('version', 'lockversion', 'rowversion', 'versionid', 'optlock')"
+/* Without case and underscores: the usual names in JPA, SQLAlchemy, TypeORM and GORM. They are as
+ * often data, so unlike lock_version they need a declaration. */
+#define COUNTER_NAMES "('version', 'versionid')"
 
 /* A column of a primary, unique or foreign key is no counter. */
 #define PG_COUNTERS                                                                           \
@@ -27,7 +27,7 @@
 	" AND contype IN ('p', 'u', 'f') AND a.attnum = ANY (conkey))"
 
 #define FIX_IF_COUNTERS                                                        \
-	"a rollback never restores a declared column, so leave out any that is no counter; then "
+	"a rollback does not restore a declared column that was raised, so leave out any that is no counter; then "
 
 /* With more names than this, a finding gives *.COLUMN, which a shell and a setting can still take. */
 #define COUNTERS_LISTED_MAX 100

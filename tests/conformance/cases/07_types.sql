@@ -313,7 +313,12 @@ UPDATE gen SET total = 1
 -- on: mariadb
 -- expect: protected, update, stamped, v
 -- volatile: yes
+-- counts: yes
 UPDATE stamped SET v = v + 1
+-- case: such a column, kept as it is
+-- on: mariadb
+-- expect: protected, update, stamped, v t
+UPDATE stamped SET v = v + 1, t = t
 -- case: a column that is not shown
 -- on: mariadb
 -- expect: protected, update, hidden, v h

@@ -55,13 +55,20 @@ static const char *const changes[] = {
 
 static void test_many_rows_come_back_as_they_were(void **state)
 {
-	static const char all[] = "SELECT * FROM many ORDER BY id";
+	/* A zero byte would end the compared text. ON UPDATE makes MariaDB's time a version. */
+	static const char *const queries[] = {
+		"SELECT id, i, d, f, s, encode(b, 'hex'), t, twice FROM many ORDER BY id",
+		"SELECT id, i, d, f, s, HEX(b), twice FROM many ORDER BY id",
+		"SELECT id, i, d, f, s, hex(b), t, twice FROM many ORDER BY id",
+	};
 	struct treaty_tx *tx;
 	struct at_world w;
 	char *was, *is;
 
 	(void)state;
 	EACH_WORLD(w, 3, NULL) {
+		const char *all = queries[which];
+
 		make_many(&w, which);
 		was = world_look(&w, all);
 		for (size_t i = 0; i < ARRAY_LEN(changes); i++) {
@@ -73,6 +80,12 @@ static void test_many_rows_come_back_as_they_were(void **state)
 			assert_string_equal(is, was);
 			free(is);
 		}
+		if (which == 1)
+			assert_int_equal(
+				world_count(
+					&w,
+					"SELECT count(*) FROM many WHERE t > NOW() - INTERVAL 30 MINUTE"),
+				2500);
 		free(was);
 	}
 }

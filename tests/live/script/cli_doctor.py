@@ -306,7 +306,7 @@ def each_part_of_the_install():
     admin("CREATE OR REPLACE FUNCTION treaty_at.version() RETURNS int LANGUAGE sql AS 'SELECT 3'")
     unknown = dict.fromkeys(("no_agent", "agents"), "not_checked")
     shell(expect({"capture_version": "problem"} | unknown, POOLED))
-    admin("""CREATE TABLE "Ann's cart" (version int PRIMARY KEY, "lockVersion" int)""")
+    admin("""CREATE TABLE "Ann's cart" (version int PRIMARY KEY, "versionId" int)""")
     shell(expect({"version_columns": "warning"}, POOLED))
     expect({}, POOLED)
 

@@ -151,7 +151,8 @@ def test_undo_columns_keeps_edits_of_other_columns(s):
     touched = w.sql(s.dsn, "SELECT touched FROM listed WHERE id = 1")
     rolls_back(xid)
     s.holds("listed", "100 edited, 42 a, 100 a")
-    check_equal("the time of the edit", w.sql(s.dsn, "SELECT touched FROM listed WHERE id = 1"), touched)
+    after = w.sql(s.dsn, "SELECT touched FROM listed WHERE id = 1")
+    check("only ON UPDATE changes the time of the edit", after > touched if s.kind == "mysql" else after == touched)
     history_says(xid, "undo_columns kept outside changes to other columns in 2 rows")
 
     for held, edit in (

@@ -39,32 +39,32 @@ DECLARE
              FROM treaty_at.updates_of({xid}, {oid}::oid) WHERE old_image IS NULL OFFSET 0) s
       WHERE t.ctid = s.place AND pg_catalog.record_image_eq(ROW({present}), ROW({expected})) RETURNING 1)
     SELECT pg_catalog.count(*)::int, NULL::tid, NULL::text FROM reverted$sql$;
-  columns name[] := treaty_at.plain_columns(rel);
-  assignments text := CASE WHEN deletes THEN '' ELSE treaty_at.assignments_sql(rel) END;
-  written_before bigint := treaty_at.rows_written(rel, deletes);
-  targets text := CASE WHEN NOT deletes THEN treaty_at.list_sql('(s.r)', columns) END;
   versions name[] := CASE WHEN NOT deletes THEN treaty_at.version_columns(rel) END;
   written timestamptz;
+  written_before bigint := treaty_at.rows_written(rel, deletes);
+  present text;
+  expected text;
+  targets text;
+  assignments text;
   statement text;
   reverted bigint;
 BEGIN
-  IF assignments IS NULL THEN
-    RETURN 0;
-  ELSIF versions <> '{}' THEN
+  IF versions <> '{}' THEN
     SELECT max(c.changed) INTO written FROM treaty_at.changes_by(me) c WHERE c.rel = revert_table.rel;
-    SELECT string_agg(format('%I = %s', attname, value), ', ') FILTER (WHERE attidentity <> 'a'),
-           string_agg(value, ', ' ORDER BY array_position(columns, attname))
-    INTO assignments, targets
-    FROM pg_attribute a, LATERAL (SELECT CASE WHEN attname = ANY (versions)
-      THEN treaty_at.advanced_sql(written, a, '(s.r)', '(s.expected)') ELSE format('(s.r).%I', attname) END) v (value)
-    WHERE attrelid = rel AND attname = ANY (columns);
+  END IF;
+  SELECT string_agg(format('t.%I', attname), ', '), string_agg(format('(s.expected).%I', attname), ', '),
+         string_agg(target, ', '),
+         string_agg(format('%I = %s', attname, target), ', ') FILTER (WHERE attidentity <> 'a') -- not GENERATED ALWAYS
+  INTO present, expected, targets, assignments
+  FROM (SELECT attname, attidentity, CASE WHEN attname = ANY (versions)
+          THEN treaty_at.advanced_sql(written, a, '(s.r)', '(s.expected)') ELSE format('(s.r).%I', attname) END AS target
+        FROM pg_attribute a WHERE attrelid = rel AND attnum > 0 AND NOT attisdropped AND attgenerated = '' OFFSET 0) c;
+  IF assignments IS NULL AND NOT deletes THEN
+    RETURN 0;
   END IF;
   statement := treaty_at.fill(CASE WHEN deletes THEN delete_rows ELSE update_rows END,
     'table', rel::text, 'oid', rel::oid::text, 'xid', quote_literal(me),
-    'assignments', assignments,
-    'present', treaty_at.list_sql('t', columns),
-    'expected', treaty_at.list_sql('(s.expected)', columns),
-    'target', targets);
+    'assignments', assignments, 'present', present, 'expected', expected, 'target', targets);
   -- The row trigger now skips this kind of write to this table, so the server's counter must agree.
   PERFORM set_config('treaty.branch', CASE WHEN deletes THEN 'deleting ' ELSE 'reverting ' END || rel::oid, true);
   SELECT n INTO reverted FROM treaty_at.as_owner(rel, statement, NULL);

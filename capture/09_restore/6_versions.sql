@@ -24,7 +24,7 @@ END $$;
 
 -- A table's versions: the declared counters and times, the counters that frameworks name so, and the times that
 -- a trigger keeps. Only a declaration makes one of a column that identifies or places rows.
-CREATE OR REPLACE FUNCTION treaty_at.version_columns(rel regclass) RETURNS name[] LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION treaty_at.find_versions(rel regclass) RETURNS name[] LANGUAGE plpgsql STABLE AS $$
 DECLARE
   numbers CONSTANT regtype[] := '{int2,int4,int8,numeric}';
   times CONSTANT regtype[] := '{timestamp,timestamptz}';
@@ -59,13 +59,31 @@ BEGIN
         OR strpos(concat(pg_get_partition_constraintdef(rel)), attname) > 0)));
 END $$;
 
+-- find_versions(), which a session keeps until the next DDL in the setting treaty.versions: a JSON object with the
+-- epoch, and the names for each table's oid. A rollback that silences triggers must plan each query anew.
+CREATE OR REPLACE FUNCTION treaty_at.version_columns(rel regclass) RETURNS name[] LANGUAGE plpgsql AS $$
+DECLARE
+  epoch jsonb := jsonb_build_object('epoch', treaty_at.epoch());
+  known jsonb := nullif(current_setting('treaty.versions', true), '');
+  ignored text;
+BEGIN
+  IF (known @> epoch AND epoch ->> 'epoch' IS NOT NULL) IS NOT TRUE THEN
+    known := epoch;
+  END IF;
+  IF NOT known ? rel::oid::text THEN
+    known := known || jsonb_build_object(rel::oid, treaty_at.find_versions(rel)::text);
+    ignored := set_config('treaty.versions', known::text, false);
+  END IF;
+  RETURN known ->> rel::oid::text;
+END $$;
+
 -- The value that a rollback gives a version, from the rows `old` and `new` of a write at about the time `written`.
 -- It is the old value unless the write has raised it, or a counter has reached the end of its type.
 --
 -- A time has whole milliseconds, which an ORM can hold. Without a zone it keeps that of its writer, whose distance
 -- from UTC is a multiple of 15 minutes. Two writes within a second set the same coarse time, which counts as raised.
 CREATE OR REPLACE FUNCTION treaty_at.advanced_sql(written timestamptz, a pg_attribute, old text, new text) RETURNS text
-LANGUAGE plpgsql STABLE AS $$
+LANGUAGE plpgsql AS $$
 DECLARE
   counter CONSTANT text := $sql$
     CASE WHEN ({new} > {old} OR {old} IS NULL) AND {new} < {highest} THEN ({new} + 1)::{type} ELSE {old} END$sql$;

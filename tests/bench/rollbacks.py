@@ -21,11 +21,17 @@ from proxy_world import ProxyWorld  # noqa: E402
 
 SCHEMA = """CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account SELECT generate_series(1, 100000), 0;
 CREATE TABLE entry (id int PRIMARY KEY, account int REFERENCES account); CREATE TABLE request (id int PRIMARY KEY);
+CREATE TABLE form (id int PRIMARY KEY, n int, lock_version int); INSERT INTO form VALUES (1, 0, 0);
+CREATE TABLE item (id int PRIMARY KEY, n int, created_at timestamp, updated_at timestamp); INSERT INTO item VALUES (1, 0);
+CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.updated_at := now(); RETURN NEW; END';
+CREATE TRIGGER touch BEFORE UPDATE ON item FOR EACH ROW EXECUTE FUNCTION touch();
 CREATE TABLE file (mb int PRIMARY KEY, content bytea, seen bool);
 INSERT INTO file SELECT mb, string_agg(sha256(int4send(n)), ''), false
 FROM unnest('{4,16}'::int[]) mb, generate_series(1, mb * 1000000 / 32) n GROUP BY mb; ANALYZE"""
 WRITES = [
     ("One updated row", "UPDATE account SET balance = 1 WHERE id = 1", 21),
+    ("One updated row with a counter", "UPDATE form SET n = 1, lock_version = lock_version + 1", 21),
+    ("One updated row whose trigger sets a time", "UPDATE item SET n = 1", 21),
     ("One inserted row", "INSERT INTO request VALUES (1)", 21),
     ("One inserted row with a foreign key", "INSERT INTO entry VALUES (1, 1)", 21),
     ("One inserted row of a referenced table", "INSERT INTO account VALUES (0, 0)", 21),
@@ -59,6 +65,8 @@ def main(build: Path, treaty: str | None = None) -> None:
     w.sql(dsn, SCHEMA)
     subprocess.run([treaty or build / "bin/treaty", "at", "install", dsn], check=True, stdout=subprocess.DEVNULL)
     writer = pg_wire.Client(dsn)
+    for _ in range(2):  # as an agent's rounds do, this lets a session keep what it has read of the catalog
+        writer.sql("SELECT treaty_at.publish('bench', '1.1.1.1.1.0', 'bench', '')")
     print("| A rollback of | CPU time, ms | Memory, MB |\n|---|---|---|")
     for number, (title, write, rounds) in enumerate(WRITES):
         agent, spent_ms = pg_wire.Client(dsn), []

@@ -371,6 +371,8 @@ DECLARE
 BEGIN
   IF plan IS NULL THEN
     RETURN jsonb_build_object('advisory', true, 'locks ' || 'pg_locks'::regclass::oid, true);
+  ELSIF NOT treaty_at.has_routines() AND call !~* ($re$\m(do|execute)\M|advisory|$re$ || treaty_at.query_runner_pattern()) THEN
+    RETURN NULL; -- so a long script is read only once
   ELSIF treaty_at.code_of(call) ~* $re$^execute; |^\s*do\M[\w\s]*[$]$re$ THEN -- a block of code
     RETURN treaty_at.uses_of(call, has_plan => false);
   ELSIF call IS NOT NULL THEN

@@ -125,7 +125,9 @@ DECLARE
   code text := treaty_at.without_strings(error ->> 'statement');
   names_row boolean := error ->> 'table' IS NOT NULL;
 BEGIN
-  IF code IS NULL OR code ~* $re$^[\s;]*(call|do)\M$re$ OR code !~* $re$\m(from|update|merge|table)\M$re$ OR is_planned AND names_row THEN
+  IF code IS NULL OR code !~* $re$\m(from|update|merge|table)\M$re$ OR is_planned AND names_row THEN
+    RETURN;
+  ELSIF code ~* $re$^[\s;]*do\M[\w\s]*[$].*[$]\s*(language\s+\w+)?[\s;]*\Z$re$ THEN -- await_failed_uses() has its tables
     RETURN;
   END IF;
   RETURN QUERY

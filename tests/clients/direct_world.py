@@ -35,6 +35,10 @@ SCHEMA = [
     ),
     "CREATE TRIGGER rename BEFORE INSERT ON renames FOR EACH ROW EXECUTE FUNCTION rename_old()",
     f"CREATE FUNCTION gate() RETURNS int LANGUAGE sql AS 'SELECT pg_advisory_xact_lock_shared({GATE}); SELECT 0'",
+    (
+        "CREATE FUNCTION lock_quiet(k text) RETURNS text LANGUAGE plpgsql"
+        " AS 'BEGIN PERFORM FROM quiet WHERE id = k FOR UPDATE; RETURN k; END'"
+    ),
     "CREATE VIEW locked_items AS SELECT * FROM items FOR UPDATE",
     "CREATE VIEW gated AS SELECT gate()",
 ]

@@ -92,6 +92,18 @@ def nowait_ends_with_its_statement(s: Service, hook: str) -> None:
 
 
 @direct_case
+def a_function_keeps_its_lock_in_a_text_without_a_plan(s: Service, hook: str) -> None:
+    for kind in ["batch"] + ["several"] * ("asyncpg" not in hook):  # asyncpg prepares each text
+        p, xid = unique(), s.tc.begin()
+        s.world.admin(f"INSERT INTO quiet VALUES ('{p}', 1)")
+        batch = {"do": "query", "hook": hook, "local": "commit", "values": [["text", p]], "batch": 101}
+        batch["text"] = "UPDATE items SET n = 0 WHERE id = (SELECT lock_quiet(?)) RETURNING 'x'"
+        s.run(batch if kind == "batch" else sql(hook, "commit", f"SELECT 1; SELECT lock_quiet('{p}')"), xid=xid)
+        same((kind, kept(s, xid)), (kind, [f"({p})"]))
+        same(s.tc.decide(xid, "rollback"), "Rollbacked")
+
+
+@direct_case
 def a_repeated_locking_read_keeps_the_rows_of_its_values(s: Service, hook: str) -> None:
     """From its third use on, a text has a compiled probe."""
     items, xid = sorted(new_item(s, hook) for _ in range(6)), s.tc.begin()

@@ -527,7 +527,7 @@ export class DirectSession {
 
 	/** Waits for the undecided changes that fit the statement, and returns the call that waits for later ones. */
 	async #probe(sql: string, scans: 'plan' | 'code' | 'tables', call: Call): Promise<string | undefined> {
-		let plan = scans === 'code' ? JSON.stringify([{ Call: sql }]) : null;
+		let plan: string | null = null;
 		try {
 			if (scans === 'plan' && !call.leaksRows) plan = await call.explain(EXPLAIN, sql);
 		} catch (error) {
@@ -537,8 +537,14 @@ export class DirectSession {
 				Object.assign(error as Error, { position: String(Number(position) - EXPLAIN.length) });
 			throw error;
 		}
-		// The plan has the application's values, and the server logs the text of a statement that fails.
-		if ((await this.wire.query('SELECT treaty_at.before_read($1)::text', [plan])) === 'false') return undefined;
+		// Capture finds the routines in a text without a plan.
+		const code = JSON.stringify([{ Call: sql.toWellFormed().replaceAll('\0', ' ') }]);
+		let isDue = false;
+		for (const each of plan !== null ? [plan] : scans === 'code' ? [code] : [code, null]) {
+			// The plan has the application's values, and the server logs the text of a statement that fails.
+			if ((await this.wire.query('SELECT treaty_at.before_read($1)::text', [each])) !== 'false') isDue = true;
+		}
+		if (!isDue) return undefined;
 		if (call.leaksRows)
 			throw unsupported(
 				"the hook cannot make a custom submittable wait for undecided rows; use a query or pg-cursor, or SET LOCAL treaty.reads = 'undecided'",

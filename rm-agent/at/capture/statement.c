@@ -766,7 +766,10 @@ static bool scans_tables(const struct sql_script *script)
 
 bool capture_may_probe(struct treaty_at *at, const struct sql_script *script)
 {
-	return scans_tables(script) && may_probe(at);
+	return may_probe(at) &&
+	       (scans_tables(script) ||
+		(at->local.capture.has_joined &&
+		 glance_mentions(script->text, BYTES("CONSTRAINTS"))));
 }
 
 /* Until the first write is announced, the engine asks after each likely one. It also holds

@@ -30,8 +30,8 @@ MUST_CHECK int capture_choose(struct treaty_at *at,
 MUST_CHECK int capture_run(struct treaty_at *at, struct at_run *run,
 			   const struct sql_script *script);
 
-/* Whether the text may have to wait as a read. To the parser, CREATE TEMP TABLE … AS only
- * changes the session. */
+/* Whether the text may have to wait, as a read or for its error. To the parser, CREATE TEMP
+ * TABLE … AS and SET CONSTRAINTS only change the session. */
 bool capture_may_probe(struct treaty_at *at, const struct sql_script *script);
 
 /* For a proxy: whether the text may be copied to the server after capture_admit(). With

@@ -74,6 +74,7 @@ RACES = (
     ),
     (DEBIT, "SELECT; " + DEBIT, "23514"),
     (DEBIT, "SELECT; UPDATE account SET note = 1 / (balance - 20) WHERE id = 1", "22012"),
+    (DEBIT, "DO 'BEGIN END'; UPDATE account SET note = 1 / (balance - 20) WHERE id = 1", "22012"),
     (DEBIT, "INSERT INTO account VALUES (1) ON CONFLICT (id) DO UPDATE SET note = 1 / (account.balance - 20)", "22012"),
     (
         DEBIT,

@@ -260,6 +260,19 @@ def check_errors_wait(s: Setup) -> None:
                     check_equal("the earlier write", session.attempt("SELECT n FROM item WHERE id = 3").rows, "5")
                 run(session, *["ROLLBACK"] * (bool(before) and "late" not in text))
                 s.w.finish(xid, "rollback")
+    for session in s.clients():
+        xid = s.begin(session)
+        run(session, *written)
+
+        def check_now(session: Any = session) -> Any:
+            run(session, "UPDATE card SET late = 7 WHERE id = 2")
+            return session.attempt("SET CONSTRAINTS ALL IMMEDIATE")
+
+        check_equal(
+            "SET CONSTRAINTS", race(s, "UPDATE card SET late = 7 WHERE id = 1", check_now, "rollback").state, "40001"
+        )
+        run(session, "ROLLBACK")
+        s.w.finish(xid, "rollback")
     with closing(s.db.joined(xid := s.w.begin())) as session:
         bound = pg_wire.run("UPDATE card SET n = n - $1 WHERE id = $2", 1, b"\0\0\0\1", types=(0, 23), formats=(0, 1))
         run(session, *written)

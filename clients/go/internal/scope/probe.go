@@ -131,8 +131,7 @@ func (st *Statement) checkOrReread(conn Conn) (again bool, _ error) {
 // probePlans shows the statement's plans to capture, which waits for the present holders.
 func (st *Statement) probePlans(conn Conn) error {
 	if st.Scans == ScansCode {
-		call, _ := json.Marshal([]map[string]string{{"Call": strings.Join(st.queries, "\n")}})
-		st.plans = []any{string(call)}
+		st.plans = []any{asCode(st.queries)}
 	} else if explainer, ok := conn.(Explainer); ok {
 		if err := st.explain(explainer); err != nil {
 			return err
@@ -145,12 +144,13 @@ func (st *Statement) probePlans(conn Conn) error {
 	if st.compiled != nil {
 		st.compiled.follows = false
 	}
-	calls := "treaty_at.before_read(NULL)"
-	if st.plans != nil {
-		// A plan has the application's values, and the server logs the text of a statement that fails.
-		calls = listParameters("treaty_at.before_read(", ")", 1, len(st.plans))
+	plans, unplanned := st.plans, ""
+	if plans == nil {
+		plans, unplanned = []any{asCode(st.queries)}, ", treaty_at.before_read(NULL)"
 	}
-	waits, err := conn.Query(st.ctx, "SELECT (true = ANY (ARRAY["+calls+"]))::text", st.plans...)
+	// A plan has the application's values, and the server logs the text of a statement that fails.
+	calls := listParameters("treaty_at.before_read(", ")", 1, len(plans)) + unplanned
+	waits, err := conn.Query(st.ctx, "SELECT (true = ANY (ARRAY["+calls+"]))::text", plans...)
 	if st.probesAgain = waits == "true"; st.probesAgain {
 		st.Watched, st.Waits = true, true
 		// A text that never waits is not compiled, because its result would then be held in memory.
@@ -159,6 +159,12 @@ func (st *Statement) probePlans(conn Conn) error {
 		}
 	}
 	return err
+}
+
+// asCode returns what capture takes in place of a plan, to find the routines in these texts.
+func asCode(queries []string) string {
+	call, _ := json.Marshal([]map[string]string{{"Call": joinDistinct(queries)}})
+	return string(call)
 }
 
 // explainRequest sets the plan of a call's only query, if it can.

@@ -612,12 +612,12 @@ class Session:
 
     async def _before_read(self, sql: str, text: Text, query: Query | None, compiles: bool = True) -> bool:
         """True if after_read() must follow the statement."""
-        if text.scans is Scans.CODE:
-            return await self.link.test(f"treaty_at.before_read({_json_literal([{'Call': sql}])})")
         if query and text.scans is Scans.PLAN and isinstance(query.rows, Sequence) and len(query.rows) <= PLANS_MAX:
             probe = partial(self._probe, sql, text) if compiles else self.link.before_read
             return any([await probe(query, values) for values in query.rows])
-        return await self.link.test("treaty_at.before_read(NULL)")
+        # Capture finds the routines in a text without a plan.
+        is_due = await self.link.test(f"treaty_at.before_read({_json_literal([{'Call': sql.replace('\0', ' ')}])})")
+        return is_due if text.scans is Scans.CODE else await self.link.test("treaty_at.before_read(NULL)") or is_due
 
     async def _probe(self, sql: str, text: Text, query: Query, values: Any) -> bool:
         awaiting_causes = partial(self._awaiting_causes, sql, text, query)

@@ -1,7 +1,5 @@
 package treaty.jdbc;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
-
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Savepoint;
@@ -297,8 +295,8 @@ final class DirectSession extends Session {
                     + " unwrap(), with autosave=always or inside an unknown savepoint; read this query without a fetch size",
                     "0A000", error);
         }
-        if (text != null) { // jsonb has no lone surrogate and no NUL
-            fields.put("statement", new String(text.source().getBytes(UTF_8), UTF_8).replace('\0', ' '));
+        if (text != null) {
+            fields.put("statement", ReadProbe.forJsonb(text.source()));
         }
         SQLException earlier = refusal;
         refusal = new SQLException("the wait after an SQL error was interrupted", "25000");
@@ -335,7 +333,7 @@ final class DirectSession extends Session {
     private Object callWithProbe(SqlText text, boolean repeatable, boolean rereads,
             Computation<Object, SQLException> call, Computation<Object, SQLException> waitForLockedRows) throws SQLException {
         var probe = new ReadProbe(connection, postgres, url, probes ? hook.compiledProbes() : null, call);
-        ReadProbe.Next next = probe.before(repeatable);
+        ReadProbe.Next next = probe.before(text, repeatable);
         Object result = awaitingCauses(text, call);
         if (next == ReadProbe.Next.AFTER_TEXT) {
             try {
@@ -343,7 +341,7 @@ final class DirectSession extends Session {
                     waitForLockedRows.call();
                     return result;
                 }
-                next = probe.before(false);
+                next = probe.before(text, false);
             } catch (SQLException e) {
                 waitFailed = true;
                 throw e;
@@ -353,7 +351,7 @@ final class DirectSession extends Session {
         waitForLockedRows.call();
         int left = rereads && probe.canReread() ? REREADS_MAX : 0;
         for (; left > 0 && next == ReadProbe.Next.AFTER_READ; left--) {
-            next = afterCall(() -> probe.mustReread() ? probe.before(false) : null);
+            next = afterCall(() -> probe.mustReread() ? probe.before(text, false) : null);
             if (next == null) {
                 return result;
             }

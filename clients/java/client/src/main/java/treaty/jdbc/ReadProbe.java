@@ -1,5 +1,7 @@
 package treaty.jdbc;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.SQLException;
@@ -89,9 +91,9 @@ final class ReadProbe {
     }
 
     /** Waits before the call. Only one that is `repeatable` gets AFTER_TEXT. */
-    Next before(boolean repeatable) throws SQLException {
+    Next before(SqlText text, boolean repeatable) throws SQLException {
         if (call == null) {
-            return await(null) ? Next.AFTER_READ : Next.NOTHING;
+            return awaitUnplanned(text.source()) ? Next.AFTER_READ : Next.NOTHING;
         }
         boolean again = false;
         for (Query query : call.queries()) {
@@ -105,16 +107,28 @@ final class ReadProbe {
                     && entry.note(select(probe.before(), query.parameters(), probe.json()), System.nanoTime())) {
                 again = true;
             } else if (scans == Scans.CODE) {
-                again |= await(codeOf(query));
+                again |= await(codeOf(query.sql()));
             } else if (scans != Scans.NONE) {
-                again |= await(scans == Scans.PLAN ? planOf(query) : null);
+                String plan = scans == Scans.PLAN ? planOf(query) : null;
+                again |= plan == null ? awaitUnplanned(query.sql()) : await(plan);
             }
         }
         return again ? Next.AFTER_READ : Next.NOTHING;
     }
 
-    private static String codeOf(Query query) {
-        return Json.write(List.of(Map.of("Call", query.sql())));
+    /** Capture finds the routines in a text without a plan. */
+    private boolean awaitUnplanned(String sql) throws SQLException {
+        boolean hasRoutines = await(codeOf(sql));
+        return await(null) || hasRoutines;
+    }
+
+    private static String codeOf(String sql) {
+        return Json.write(List.of(Map.of("Call", forJsonb(sql))));
+    }
+
+    /** jsonb has no lone surrogate and no NUL. */
+    static String forJsonb(String sql) {
+        return new String(sql.getBytes(UTF_8), UTF_8).replace('\0', ' ');
     }
 
     /**
@@ -130,7 +144,7 @@ final class ReadProbe {
         for (Query query : call == null ? List.<Query>of() : call.queries()) {
             Scans scans = classify(query.sql()).scans();
             if (scans != Scans.NONE) {
-                values.add(scans == Scans.PLAN ? planOf(query) : scans == Scans.CODE ? codeOf(query) : null);
+                values.add(scans == Scans.PLAN ? planOf(query) : scans == Scans.CODE ? codeOf(query.sql()) : null);
             }
         }
         if (values.contains(null)) { // a plan of only some statements would keep capture from using the batch's text

@@ -97,7 +97,7 @@ def a_function_keeps_its_lock_in_a_text_without_a_plan(s: Service, hook: str) ->
         p, xid = unique(), s.tc.begin()
         s.world.admin(f"INSERT INTO quiet VALUES ('{p}', 1)")
         batch = {"do": "query", "hook": hook, "local": "commit", "values": [["text", p]], "batch": 101}
-        batch["text"] = "UPDATE items SET n = 0 WHERE id = (SELECT lock_quiet(?)) RETURNING 'x'"
+        batch["text"] = "SELECT lock_quiet(?)"
         s.run(batch if kind == "batch" else sql(hook, "commit", f"SELECT 1; SELECT lock_quiet('{p}')"), xid=xid)
         same((kind, kept(s, xid)), (kind, [f"({p})"]))
         same(s.tc.decide(xid, "rollback"), "Rollbacked")

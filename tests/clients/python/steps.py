@@ -317,7 +317,7 @@ def sqlalchemy_hook(db, driver):
                     result = connection.execute(clause_of(statement), values)
             if local == "commit":
                 connection.commit()
-            return None if values is None else result.scalar()
+            return result.scalar() if isinstance(values, dict) else None
 
     return db, run
 

@@ -1,5 +1,6 @@
 #include "proxy/pg/connection.h"
 
+#include "base/bytes.h"
 #include "proxy/pg/request.h"
 #include "proxy/refusals.h"
 #include "rm-agent/db/charset.h"
@@ -154,7 +155,7 @@ void pg_copy_replies(struct pg_connection *c)
 	size_t at = 0, copied = 0;
 
 	while (at < input.len) {
-		struct bytes rest = { input.data + at, input.len - at };
+		const struct bytes rest = bytes_from(input, at);
 		size_t part;
 
 		if (c->server_left == 0) {

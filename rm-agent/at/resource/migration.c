@@ -1,7 +1,7 @@
 #include "rm-agent/at/resource/migration.h"
 
 #include "base/json.h"
-#include "rm-agent/at/resource/widening.h"
+#include "rm-agent/at/text/widening.h"
 
 #include <ctype.h>
 

@@ -5,7 +5,7 @@
  * Adapts a decoded undo record to schema changes made since phase one, so that its images
  * are those that the branch would have taken on today's table. Pure.
  *
- *   widened column   its values are converted; see widening.h
+ *   widened column   its values are converted; see text/widening.h
  *   other new type   left out if the branch only updated other columns
  *   renamed column   a new name with the old place and type is followed. Unless the catalog
  *                    proves the rename, an operator must confirm it

@@ -15,8 +15,8 @@
 #include <time.h>
 
 #define SECOND_US    INT64_C(1000000)
-#define ZONE_STEP_US (15 * 60 * SECOND_US)
-#define ZONE_MAX_US  (14 * 3600 * SECOND_US)
+#define ZONE_STEP_US (SECOND_US * 15 * 60)
+#define ZONE_MAX_US  (SECOND_US * 14 * 3600)
 
 /* The rule for one column of one branch. */
 struct version {

@@ -1,5 +1,5 @@
-#ifndef RM_AGENT_AT_RESOURCE_WIDENING_H
-#define RM_AGENT_AT_RESOURCE_WIDENING_H
+#ifndef RM_AGENT_AT_TEXT_WIDENING_H
+#define RM_AGENT_AT_TEXT_WIDENING_H
 
 /*
  * Lossless changes of a column's type, such as int to bigint. Pure.

@@ -1,4 +1,4 @@
-#include "rm-agent/at/resource/widening.h"
+#include "rm-agent/at/text/widening.h"
 
 #include "rm-agent/at/text/server.h"
 #include "rm-agent/db/number.h"

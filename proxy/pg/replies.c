@@ -1,6 +1,5 @@
 #include "proxy/pg/connection.h"
 
-#include "base/bytes.h"
 #include "proxy/pg/request.h"
 #include "proxy/refusals.h"
 #include "rm-agent/db/charset.h"
@@ -154,8 +153,10 @@ void pg_copy_replies(struct pg_connection *c)
 	const struct bytes input = stream_peek(&s->server);
 	size_t at = 0, copied = 0;
 
+	if (!input.data)
+		return;
 	while (at < input.len) {
-		const struct bytes rest = bytes_from(input, at);
+		struct bytes rest = { input.data + at, input.len - at };
 		size_t part;
 
 		if (c->server_left == 0) {

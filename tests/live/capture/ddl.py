@@ -18,7 +18,7 @@ DRAIN = "treaty at drain"
 MEMBER = "CREATE TABLE member (id int PRIMARY KEY, email text, visits int); INSERT INTO member VALUES (1, 'one', 0), (2, 'two', 0)"
 INDEX = "CREATE UNIQUE INDEX CONCURRENTLY by_email ON member (lower(email))"
 FREE, TAKE = "UPDATE member SET email = 'uno' WHERE id = 1", "INSERT INTO member VALUES (3, 'ONE')"
-xids = (f"tc:7090:{n}" for n in itertools.count(1))
+xids = map("tc:7090:{}".format, itertools.count(1))  # threads share it, which a generator forbids
 
 
 @functools.cache

@@ -6,7 +6,7 @@ import re
 from capture_world import NATIVE, check, check_equal
 from queries import SCHEMA
 
-xids = (f"test:1:{n}" for n in itertools.count(1))
+xids = map("test:1:{}".format, itertools.count(1))  # threads share it, which a generator forbids
 PLAIN = SCHEMA.format(deterministic="true")
 ROWS = """INSERT INTO item VALUES (1, 'a', 1), (2, 'b', 2); INSERT INTO part VALUES (1, 'a', 1), (2, 'b', 2);
 INSERT INTO sale VALUES (1, 'a', 1, 1, 1), (2, 'b', 2, 2, 2); INSERT INTO buyer VALUES (1, 'a', 1), (2, 'b', 2)"""

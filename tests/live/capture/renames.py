@@ -22,7 +22,7 @@ VISIT = "UPDATE member SET visits = visits + 1 WHERE id = 1"
 LOCKS_AGAINST_WRITERS = """SELECT DISTINCT relname, mode FROM pg_locks JOIN pg_class c ON c.oid = relation
     WHERE pid = pg_backend_pid() AND mode ~ '^(Share|ShareRowExclusive|Exclusive|AccessExclusive)Lock$' ORDER BY 1, 2"""
 POLL = "SELECT treaty_at.wait_counts(0)"  # as an agent does each second
-xids = (f"tc:7090:{n}" for n in itertools.count(1))
+xids = map("tc:7090:{}".format, itertools.count(1))  # threads share it, which a generator forbids
 
 
 def impatient(db):

@@ -28,7 +28,7 @@ EXTRAS = (
     CREATE TRIGGER keeps BEFORE DELETE ON entry EXECUTE FUNCTION keeps()""",
 )
 SETTINGS = "SELECT string_agg(name || setting, ',' ORDER BY name) FROM pg_settings WHERE name NOT LIKE 'plpgsql.%'"
-xids = (f"tc:7090:{n}" for n in itertools.count(1))
+xids = map("tc:7090:{}".format, itertools.count(1))  # threads share it, which a generator forbids
 
 
 @functools.cache

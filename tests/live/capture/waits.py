@@ -26,7 +26,7 @@ ALTER TABLE secret ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE P
 """
 WAIT = "SELECT treaty_at.wait_for_locked_rows()"
 SLEEPERS = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type IN ('Lock', 'Timeout') AND datname = current_database()"
-xids = (f"tc:7090:{n}" for n in itertools.count(1))
+xids = map("tc:7090:{}".format, itertools.count(1))  # threads share it, which a generator forbids
 
 
 def joined(session, level="read committed"):

@@ -39,7 +39,8 @@ END $$;
 
 -- Turns located steps into those that start from the rows as they are. A dirty step gets the
 -- operator's target. A row that is undone, also as one of `by_columns`, gets its next version.
-CREATE OR REPLACE FUNCTION treaty_at.retarget(steps treaty_at.step[], resolved int[],
+-- So does one that was updated and then deleted, whose versions go on from its last image.
+CREATE OR REPLACE FUNCTION treaty_at.retarget(me text, steps treaty_at.step[], resolved int[],
                                               targets text[], by_columns int[])
 RETURNS treaty_at.step[] LANGUAGE plpgsql AS $$
 BEGIN
@@ -48,12 +49,16 @@ BEGIN
       SELECT * FROM treaty_at.spell(count_on => false, steps => ARRAY(
         SELECT treaty_at.new_step(n, rel, target => r.target, found => s.found)
         FROM unnest(steps) s JOIN unnest(resolved, targets) r (n, target) USING (n) WHERE dirty))
+    ), deleted AS MATERIALIZED (
+      SELECT DISTINCT ON (rel, old_key) rel, old_key AS target_key, treaty_at.abbreviate(old_image) AS last_image
+      FROM treaty_at.change WHERE xid = me AND new_image IS NULL AND old_image IS NOT NULL
+      ORDER BY rel, old_key, changed DESC
     ), counted AS (
       SELECT * FROM treaty_at.spell(count_on => true, steps => ARRAY(
         SELECT treaty_at.new_step(n, rel, changed, target => coalesce(chosen.image, s.target),
-                                  found => s.found)
-        FROM unnest(steps) s LEFT JOIN chosen USING (n)
-        WHERE s.found IS NOT NULL AND s.target_key = s.expected_key
+                                  found => coalesce(s.found, last_image))
+        FROM unnest(steps) s LEFT JOIN chosen USING (n) LEFT JOIN deleted USING (rel, target_key)
+        WHERE CASE WHEN s.found IS NULL THEN last_image <> s.target ELSE target_key = s.expected_key END
           AND (NOT dirty OR chosen.image = s.target OR n = ANY (by_columns)))))
     SELECT treaty_at.new_step(n, rel, changed, place => place,
       target_key => coalesce(counted.key, chosen.key, target_key),
@@ -119,7 +124,7 @@ BEGIN
     RETURN steps;
   END IF;
   IF cardinality(resolved) > 0 OR EXISTS (SELECT FROM unnest(tables) t WHERE treaty_at.version_columns(t) <> '{}') THEN
-    steps := treaty_at.retarget(steps, resolved, targets, by_columns);
+    steps := treaty_at.retarget(me, steps, resolved, targets, by_columns);
     steps := treaty_at.locate(treaty_at.net(steps));
   END IF;
 

@@ -227,6 +227,7 @@ BEGIN
     treaty_at.after_error, treaty_at.fail_again, treaty_at.snapshot_at, treaty_at.sources_of,
     treaty_at.failed_routine_tables, treaty_at.add_to_error, treaty_at.unplanned_tables,
     treaty_at.refuse_hidden_cause, treaty_at.await_caught_error, treaty_at.lost_writes, treaty_at.await_lost_writes,
+    treaty_at.scan_counts, treaty_at.scanned_since, treaty_at.await_failed_calls,
     treaty_at.may_have_changed, treaty_at.await_source, treaty_at.await_failed_uses, treaty_at.await_failed_plan,
     -- Routines. Their source is no secret in PostgreSQL.
     treaty_at.has_routines, treaty_at.may_have_uses, treaty_at.uses_of_plan, treaty_at.used_tables,

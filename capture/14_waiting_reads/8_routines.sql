@@ -9,7 +9,7 @@
 --   dynamic     its statements are unknown, and `dynamic_locks` if they may lock rows
 --   advisory    it may take an advisory lock, and `locks` of pg_locks if it can go on after that
 --   deferred    it may run at the commit
---   catches     it writes, and has a handler; `writes T` then names each table that its statements can reach
+--   catches     it has a handler, and writes or has unknown tables; `writes T` names each that a write can reach
 
 -- False while no routine of the application's uses a table or an advisory lock, and the session can have no
 -- temporary one. The planner inlines it, so such a database pays nothing. notice_routines() replaces it.
@@ -111,7 +111,8 @@ CREATE OR REPLACE FUNCTION treaty_at.routine_code(p pg_proc) RETURNS text LANGUA
     (SELECT 'execute; ' FROM pg_catalog.pg_language WHERE oid = p.prolang AND lanname NOT IN ('sql', 'plpgsql')),
     -- Between these two calls of set_config(), a routine may see undecided rows.
     regexp_replace(coalesce(pg_get_function_sqlbody(p.oid), p.prosrc) COLLATE "C",
-                   $re$'treaty[.]reads'\s*?,\s*?'undecided'.*?'treaty[.]reads'$re$, '', 'g')))
+                   $re$'treaty[.]reads'\s*?,\s*?'undecided'.*?'treaty[.]reads'$re$, '', 'g'),
+    E'\n; ', oidvectortypes(p.proargtypes))) -- a domain checks its arguments
 $$;
 
 -- An install and each DDL call this with the routines that they may have changed.
@@ -227,7 +228,6 @@ BEGIN
                             WHEN NOT (t.is_alone AND keeps_row AND treaty_at.finds_by_key(statement, t.rel)) THEN 'reads '
                             WHEN notes THEN 'finds '
                             WHEN locks OR treaty_at.has_own_triggers(t.rel, 24) THEN 'trusts '
-                            WHEN treaty_at.has_checks(t.rel) THEN 'reads '
                             ELSE 'finds ' END || t.rel);
       IF locks THEN
         uses := uses || (CASE WHEN notes AND t.is_alone THEN 'notes ' ELSE 'locks ' END || t.rel);
@@ -303,7 +303,7 @@ BEGIN
     END LOOP;
     codes := codes || ARRAY(SELECT unnest(further) EXCEPT SELECT unnest(codes));
   END LOOP;
-  IF btrim(handlers) <> '' AND (written <> '{}' OR 'dynamic' = ANY (uses)) THEN
+  IF btrim(handlers) <> '' AND (written <> '{}' OR array_to_string(uses, ' ') ~ 'dynamic|may_read') THEN
     uses := uses || ARRAY['catches'] || ARRAY(SELECT 'writes ' || unnest(written));
   END IF;
   -- An error frees the row, and so does a handler. So such code waits for the table, before it runs.

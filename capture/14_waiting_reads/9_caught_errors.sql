@@ -23,6 +23,29 @@ BEGIN
   RETURN treaty_at.check_read_time(started);
 END $$;
 
+-- How often the session has scanned each table that these uses may read, although their source does not show it
+-- for certain. A rollback releases the table's lock, but leaves the server's counters. Those may also include the
+-- local transactions of the last second. Without counters, each table has a new number.
+CREATE OR REPLACE FUNCTION treaty_at.scan_counts(uses jsonb) RETURNS jsonb
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+BEGIN
+  RETURN CASE WHEN uses ? 'dynamic' OR strpos(uses::text, 'may_read') > 0 THEN (
+    SELECT jsonb_object_agg(t, n) FROM (
+      SELECT treaty_at.tables_behind_handler(uses) WHERE uses ? 'dynamic'
+      UNION SELECT unnest(treaty_at.used_tables(uses, 'may_read'))) tables (t),
+      LATERAL (SELECT CASE WHEN current_setting('track_counts')::boolean
+                 THEN pg_stat_get_xact_numscans(t) + coalesce(sum(pg_stat_get_xact_numscans(indexrelid)), 0)
+                 ELSE EXTRACT(epoch FROM clock_timestamp()) END
+               FROM pg_index WHERE indrelid = t) scans (n)
+    WHERE n > 0) END;
+END $$;
+
+-- The tables whose scan_counts() differ from those in the member `scans` of these uses.
+CREATE OR REPLACE FUNCTION treaty_at.scanned_since(uses jsonb) RETURNS oid[] LANGUAGE sql AS $$
+  SELECT ARRAY(SELECT key::oid FROM pg_catalog.jsonb_each(treaty_at.scan_counts(uses))
+               WHERE value IS DISTINCT FROM uses -> 'scans' -> key)
+$$;
+
 -- The tables that code with a handler may write.
 CREATE OR REPLACE FUNCTION treaty_at.tables_behind_handler(uses jsonb) RETURNS SETOF oid
 LANGUAGE plpgsql STABLE AS $$

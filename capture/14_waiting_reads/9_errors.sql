@@ -233,13 +233,25 @@ END $$;
 
 -- Waits for the tables of these uses. With the extension, a routine's reads have waited before it got their rows.
 CREATE OR REPLACE FUNCTION treaty_at.await_failed_uses(uses jsonb) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+  error jsonb := pg_catalog.current_setting('treaty.error');
 BEGIN
   -- A routine that has returned by now may have caught an error, and this one may follow from its result.
-  IF uses ? 'catches' AND pg_catalog.current_setting('treaty.error')::jsonb ->> 'table' IS NULL THEN
+  IF uses ? 'catches' AND error ->> 'table' IS NULL THEN
     PERFORM treaty_at.await_lost_writes(uses - 'dynamic');
   END IF;
   RETURN CASE WHEN uses IS NOT NULL AND NOT treaty_at.is_hooked()
-    THEN treaty_at.await_whole(treaty_at.routine_entry(treaty_at.tables_to_await(uses))) END;
+    THEN treaty_at.await_whole(treaty_at.routine_entry(
+      treaty_at.tables_to_await(uses) || treaty_at.scanned_since(uses)
+      -- A write by key computes its values before it waits for the row, and such an error does not name that.
+      || CASE WHEN error ->> 'table' IS NULL AND error ->> 'state' ~ '^2[23]' THEN treaty_at.used_tables(uses, 'finds') END)) END;
+END $$;
+
+-- Does that for the routines that a text names.
+CREATE OR REPLACE FUNCTION treaty_at.await_failed_calls(calls text) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+  RETURN CASE WHEN calls <> '' AND treaty_at.has_routines() THEN treaty_at.await_failed_uses(
+    treaty_at.uses_of_plan(pg_catalog.jsonb_build_array(pg_catalog.jsonb_build_object('Call', calls)))) END;
 END $$;
 
 CREATE OR REPLACE FUNCTION treaty_at.add_to_error(name text, value text) RETURNS text LANGUAGE sql AS $$
@@ -265,10 +277,10 @@ BEGIN
     PERFORM treaty_at.await_source(rel, NULL, NULL, false, started)
     FROM treaty_at.unplanned_tables(fields, true, pg_catalog.current_schemas(true)) rel;
     PERFORM pg_catalog.set_config('treaty.seen', treaty_at.snapshot_at(started), true);
-    IF fields ->> 'context' <> '' AND treaty_at.has_routines() THEN -- it names the routines that were running
-      PERFORM treaty_at.await_failed_uses(treaty_at.uses_of_plan(pg_catalog.jsonb_build_array(
-        pg_catalog.jsonb_build_object('Call', fields ->> 'context'))));
-    END IF;
+    PERFORM treaty_at.await_failed_calls(fields ->> 'context'); -- it names the routines that were running
+    PERFORM treaty_at.await_failed_calls(pg_catalog.pg_get_constraintdef(c.oid))
+    FROM pg_catalog.pg_constraint c JOIN pg_catalog.pg_namespace n ON n.oid = connamespace
+    WHERE contype = 'c' AND conname = (fields ->> 'constraint')::name AND nspname = (fields ->> 'schema')::name;
   EXCEPTION
     WHEN transaction_rollback OR object_not_in_prerequisite_state OR invalid_transaction_state THEN RAISE;
     WHEN OTHERS THEN -- with its own class, this would let the statement's error stand
@@ -300,6 +312,7 @@ DECLARE
   e jsonb := nullif(pg_catalog.current_setting('treaty.error', true), '');
 BEGIN
   IF e ? 'started' AND NOT e ? 'is_planned' THEN
+    PERFORM treaty_at.await_failed_calls(e ->> 'statement');
     PERFORM treaty_at.await_source(rel, NULL, NULL, false, pg_catalog.to_timestamp((e ->> 'started')::float8))
     FROM treaty_at.unplanned_tables(e, false, pg_catalog.current_schemas(true)) rel;
   END IF;

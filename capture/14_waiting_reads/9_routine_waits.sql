@@ -4,7 +4,7 @@
 -- These settings last as long as the local transaction:
 --   treaty.uses    the uses (8_routines.sql) since the last settle_uses(). Its members `seen` and `seen_at` are
 --                  a snapshot from before their first statement, and that statement's time. With a handler,
---                  `lost` is lost_writes() from that time
+--                  `lost` and `scans` are lost_writes() and scan_counts() from that time
 --   treaty.waited  for each table's oid, the keys of the rows that treaty_at.wait() has passed since then
 --   treaty.multi   the next multixact at the join. No earlier one can have this transaction's row lock
 --   treaty.noted   the last INSERT that note_insert() has seen
@@ -26,7 +26,8 @@ CREATE OR REPLACE FUNCTION treaty_at.note_uses(uses jsonb, seen text) RETURNS bo
 BEGIN
   RETURN CASE WHEN uses IS NULL THEN false ELSE pg_catalog.set_config('treaty.uses', (
     pg_catalog.jsonb_build_object('seen', seen, 'seen_at', EXTRACT(epoch FROM pg_catalog.statement_timestamp()))
-    || CASE WHEN uses ? 'catches' THEN pg_catalog.jsonb_build_object('lost', treaty_at.lost_writes(uses)) ELSE '{}' END
+    || CASE WHEN uses ? 'catches' THEN pg_catalog.jsonb_build_object(
+         'lost', treaty_at.lost_writes(uses), 'scans', treaty_at.scan_counts(uses)) ELSE '{}' END
     || uses || coalesce(nullif(pg_catalog.current_setting('treaty.uses', true), ''), '{}')::jsonb)::text, true) <> '' END;
 END $$;
 
@@ -77,7 +78,7 @@ BEGIN
   uses := treaty_at.uses_of_statement(query, format('insert into %s %s %s;', rel,
     substring(query COLLATE "C", $re$(?i)\minsert\s+into\s+$re$ || treaty_at.typed_name_pattern()),
     CASE WHEN query ~* $re$\mdo\s+update\M$re$ THEN 'update' END));
-  RETURN CASE WHEN has_run THEN treaty_at.note_uses(uses || '{"lost": {}}', current_setting('treaty.since', true))
+  RETURN CASE WHEN has_run THEN treaty_at.note_uses(uses || '{"lost": {}, "scans": {}}', current_setting('treaty.since', true))
               ELSE treaty_at.await_uses(uses) END;
 END $$;
 
@@ -177,6 +178,9 @@ BEGIN
   IF waits THEN
     IF uses ? 'dynamic' OR strpos(uses::text, 'may_read') > 0 THEN
       read := read || ARRAY(SELECT t FROM unnest(treaty_at.tables_of(NULL)) t WHERE uses ?| ARRAY['dynamic', 'may_read ' || t]);
+    END IF;
+    IF uses ? 'catches' THEN
+      read := read || treaty_at.scanned_since(uses);
     END IF;
     read := read || ARRAY(SELECT t FROM unnest(treaty_at.used_tables(uses, 'finds')) t WHERE treaty_at.may_lack_key(t));
   END IF;

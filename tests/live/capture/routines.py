@@ -5,6 +5,7 @@ usage: routines.py SOURCE TREATYD TREATY TREATY_PROXY [WORD…]
 """
 
 import json
+import time
 
 from capture_world import check, check_equal, main, threads, until
 from native_world import database, is_conflict, join
@@ -116,6 +117,11 @@ BYSTANDERS = (
     (BALANCE, "SELECT balance FROM account WHERE id = 2"),
     (function("f()", f"{READS % 'undecided'}; {READ}; {READS % 'wait'}; RETURN n"), "SELECT f()"),
     (DEBIT, "SELECT debit(2)"),
+    (DEBIT + "ALTER TABLE account ADD CHECK (balance >= 0)", "SELECT debit(2)"),
+    (
+        function("f()", "EXECUTE 'SELECT n FROM oth' || 'er' INTO n; RETURN n; EXCEPTION WHEN OTHERS THEN RETURN 0"),
+        "SELECT f()",
+    ),
     (DEBIT + function("f()", "EXECUTE 'SELECT debit($1)' INTO n USING 2; RETURN n"), "SELECT f()"),
     (function("f(k int)", LOCKED.format("")), "SELECT f(2)"),
     (trigger("loan", "BEFORE INSERT", "INSERT INTO log VALUES (NEW.account)"), "INSERT INTO loan VALUES (1, 2, 3)"),
@@ -132,6 +138,11 @@ BYSTANDERS = (
 POOR = "IF n < 50 THEN RAISE 'insufficient'; END IF"
 SPEND = "UPDATE account SET balance = balance - 50 WHERE id = 1"
 CHECKED = "ALTER TABLE account ADD CHECK (balance >= 0);"
+COVERED = BALANCE + "CREATE DOMAIN covered int CHECK (VALUE < coalesce(balance_of(1), 0));"
+DYNAMIC = "EXECUTE 'SELECT coalesce(max(balance), 0) FROM acc' || 'ount WHERE id = 1' INTO n"
+CATCH = "EXCEPTION WHEN OTHERS THEN RETURN 0"
+TENANTS = "CREATE SCHEMA b; CREATE TABLE b.account (LIKE account); ALTER TABLE account RENAME TO a; CREATE SCHEMA c;"
+TENANTS += "ALTER TABLE a SET SCHEMA c; ALTER TABLE c.a RENAME TO account; CREATE VIEW v AS TABLE c.account;"
 # The same for code that would fail or decline while the first account is empty or gone.
 REFUSERS = (
     (function("f()", f"{READ} FOR UPDATE; {POOR}; RETURN 1"), "SELECT f()"),
@@ -143,6 +154,20 @@ REFUSERS = (
     (trigger("other", "BEFORE INSERT", f"{READ}; {POOR}"), "INSERT INTO other VALUES (2, 2)"),
     (trigger("other", "AFTER INSERT", f"{READ}; {POOR}", "INITIALLY DEFERRED"), "INSERT INTO other VALUES (2, 2)"),
     (trigger("other", "BEFORE UPDATE", f"{READ} FOR UPDATE; {POOR}"), "UPDATE other SET n = 2"),
+    (function("f()", "UPDATE account SET balance = 1 / balance WHERE id = 1; RETURN 1"), "SELECT f()"),
+    (COVERED + "ALTER TABLE loan ALTER amount TYPE covered", "INSERT INTO loan VALUES (1, 2, 3)"),
+    (COVERED + function("f(k covered)", "RETURN k"), "INSERT INTO other VALUES (2, f(3))"),
+    (BALANCE + "ALTER TABLE other ADD CHECK (n < coalesce(balance_of(1), 0))", "INSERT INTO other VALUES (2, 2)"),
+    (BALANCE + "ALTER TABLE other ALTER n SET NOT NULL", "INSERT INTO other VALUES (2, nullif(balance_of(1), 0))"),
+    (function("f()", f"{DYNAMIC}; {POOR}; RETURN 1"), "SELECT f()"),
+    (function("f()", f"{DYNAMIC}; {POOR}; RETURN 1; {CATCH}"), "SELECT f()"),
+    *(
+        (
+            TENANTS + function("f()", f"{READ}; n := coalesce(n, 0); {POOR}; {end}", options="SET search_path = c"),
+            "SELECT f()",
+        )
+        for end in ("RETURN 1", f"RETURN 1; {CATCH}")
+    ),
 )
 FORMS = {"probes": False, "extension": True}
 
@@ -167,14 +192,29 @@ def run(session, texts):
     return answer
 
 
+def after_error(session, is_native, xid, setup, text, answer, sent):
+    """What a client makes of an error that is no conflict."""
+    names = {"C": "state", "s": "schema", "t": "table", "n": "constraint", "D": "detail", "W": "context"}
+    fields = {name: answer.error.get(code) for code, name in names.items()} | {"statement": text}
+    session.sql("ROLLBACK AND CHAIN")
+    join(session, setup, is_hooked=is_native, xid=xid)
+    probes = [step for step in steps(session, False, text or "INSERT") if "before_read" in step]
+    fields["age_ms"] = (time.monotonic() - sent) * 1000
+    check = [f"SELECT treaty_at.after_error($e${json.dumps(fields)}$e$)", *probes, "SELECT treaty_at.fail_again()"]
+    verdict = run(session, check)
+    return answer if "stands" in verdict.error["M"] else verdict
+
+
 def branch(session, is_native, *texts, setup="SELECT", xid=""):
     """Runs a whole local transaction. Returns its xid, and its first error or the result of its seal."""
-    xid = join(session, setup, is_hooked=is_native, xid=xid)
+    xid, sent = join(session, setup, is_hooked=is_native, xid=xid), time.monotonic()
     for text in texts:
         if (answer := run(session, steps(session, is_native, text))).error:
             break
     else:
-        answer = session.attempt(f"SELECT treaty_at.seal('{xid}')")
+        text, answer = None, session.attempt(f"SELECT treaty_at.seal('{xid}')")
+    if answer.error and answer.state.startswith(("22", "23", "P0")):
+        answer = after_error(session, is_native, xid, setup, text, answer, sent)
     session.sql("ROLLBACK" if answer.error else "COMMIT")
     return xid, answer
 
@@ -191,7 +231,7 @@ def each_schema(db, cases):
     """Yields each case's statement, while the database has its schema."""
     owner = db.direct()
     for schema, text in cases:
-        owner.sql(f"DROP SCHEMA IF EXISTS public, b CASCADE; CREATE SCHEMA public; {TABLES} {schema}")
+        owner.sql(f"DROP SCHEMA IF EXISTS public, b, c CASCADE; CREATE SCHEMA public; {TABLES} {schema}")
         yield text
 
 
@@ -221,7 +261,8 @@ def test_code_does_not_refuse_for_an_undecided_row(w):
         db.root.sql("ALTER SCHEMA public OWNER TO app")
         session = db.direct()
         for text in each_schema(db, REFUSERS):
-            for change in "UPDATE account SET balance = 0 WHERE id = 1", "DELETE FROM account WHERE id = 1":
+            table = "v" if db.root.sql("SELECT to_regnamespace('c')") else "account"
+            for change in f"UPDATE {table} SET balance = 0 WHERE id = 1", f"DELETE FROM {table} WHERE id = 1":
                 holder = hold(db, change)
                 answer = impatiently(session, is_native, text)[1]
                 check(f"{form}: {text} waits for {change}", is_conflict(answer), vars(answer))

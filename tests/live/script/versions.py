@@ -74,6 +74,8 @@ def test_a_counter_goes_on_only_if_the_write_has_raised_it(s):
             (raises * 2, 8),
             (f"BEGIN; {raises * 2} COMMIT", 8),
             (raises + "UPDATE {t} SET n = 9", 7),
+            (raises + "DELETE FROM {t}", 7),
+            (f"BEGIN; {raises} DELETE FROM {{t}}; COMMIT", 7),
             ("UPDATE {t} SET n = 9;" + raises, 7),
             (f"UPDATE {{t}} SET n = 9, {column} = {column} + CASE id WHEN 1 THEN 1 ELSE 0 END", 7),
         ):

@@ -1,5 +1,6 @@
 #include "tests/random/sides.h"
 
+#include "base/os/clock.h"
 #include "tests/live/support/native.h"
 #include "tests/live/support/sql.h"
 #include "tests/random/calls.h"
@@ -325,8 +326,13 @@ bool sides_end(struct sides *s, struct treaty_tx *tx, bool commit,
 	struct at_desk *d = &s->worlds[0].desk;
 	unsigned left;
 
-	if (s->proxied || s->captured)
-		return proxy_side_end(&s->proxy, tx, commit, why);
+	if (s->proxied || s->captured) {
+		const bool ended = proxy_side_end(&s->proxy, tx, commit, why);
+
+		if (!commit)
+			s->rolled_back_ms = clock_ms();
+		return ended;
+	}
 	left = commit ? at_desk_commit(d, tx) : at_desk_rollback(d, tx);
 	if (left)
 		buf_printf(why, "%u branches are not %s: %s\n%s\n", left,
@@ -423,6 +429,16 @@ static void ask_db(struct db *db, struct arena *arena, const struct bound *b,
 	}
 }
 
+/* Capture takes a rollback for concurrent with the statements of the next 100 ms, and turns their
+ * errors into conflicts ("Errors that wait" in the manual). The twin knows no concurrency. */
+static void let_rollback_age(const struct sides *s)
+{
+	const uint64_t due_ms = s->rolled_back_ms + 101, now_ms = clock_ms();
+
+	if (s->captured && now_ms < due_ms)
+		clock_sleep_ms(due_ms - now_ms);
+}
+
 void sides_ask(struct sides *s, const struct case_step *step,
 	       struct treaty_tx *tx, struct answer *out)
 {
@@ -435,6 +451,7 @@ void sides_ask(struct sides *s, const struct case_step *step,
 	struct arena arena;
 	struct bound b;
 
+	let_rollback_age(s);
 	arena_init(&arena, &mem_heap, 0);
 	bound_of(&b, &arena, s->dialect, s->schema, step->sql);
 	if (!s->proxied && !s->captured)

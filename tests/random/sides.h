@@ -27,6 +27,7 @@ struct sides {
 	/* In place of .worlds. Without the proxy, capture still needs its real treatyd: the
 	 * desk keeps no application data, which tells phase two that a branch is captured. */
 	struct proxy_side proxy;
+	uint64_t rolled_back_ms; /* of its last rollback */
 	struct side_hand twins[CASE_HANDS];
 	struct eye eye, twin_eye; /* set up and look */
 };

@@ -5,7 +5,9 @@ usage: rivals.py SOURCE TREATYD TREATY TREATY_PROXY [capture|parser|waiting]
 
 It enumerates holder, rival, isolation level, moment of arrival and kind of client. The oracle is a twin
 database without Treaty, on which the rival ran alone: the rival must get the twin's answers and leave its
-tables, or get a conflict and leave nothing. COUNT cases of each mode are drawn with SEED; COUNT=0 runs all.
+tables, or get a conflict and leave nothing. With the extension, SKIP LOCKED may instead skip an undecided row,
+and the rival then leaves nothing either.
+COUNT cases of each mode are drawn with SEED; COUNT=0 runs all.
 ONLY=word,word keeps the cases that have all those words.
 """
 
@@ -15,18 +17,20 @@ import random
 import sys
 from collections import Counter
 
-from capture_world import OFFSET, Answer, Library, Session, check, main, pg_wire, threads, until
+from capture_world import NATIVE, OFFSET, Answer, Library, Session, check, main, pg_wire, threads, until
 from pairs import CONFLICTS, HOLDERS, RIVALS, ROWS, SCHEMA, STATE, VIOLATIONS, can_meet, runs_in_autocommit
 
 LEVELS = ("autocommit", "read committed", "repeatable read", "serializable")
 # When the rival arrives: before the holder's local commit, after it, or while its rollback waits for
 # its last row. With "snapshot" the rival begins before the rollback, and runs after it.
 MOMENTS = ("open", "undecided", "undoing", "snapshot")
+NO_ROW = ("SELECT 0", "")
 # Every run has these, beside its sample.
 ALWAYS = [
     ("deposit", "for UPDATE", "read committed", "undecided"),
     ("deposit", "lock alone", "autocommit", "open"),
     ("deposit", "cursor", "read committed", "undecided"),
+    ("deposit", "skip locked", "read committed", "undecided"),
     ("insert", "skip a new login", "read committed", "open"),
     ("new key", "lock after a reference", "read committed", "undecided"),
     ("new key", "upsert if low", "read committed", "undecided"),
@@ -62,6 +66,8 @@ def play(client, statements, level):
     """What the rival sees, up to its first error. Its local transaction has begun."""
     seen = []
     for text in statements if level == "autocommit" else [*statements, "COMMIT"]:
+        if seen == [NO_ROW] and "SKIP LOCKED" in statements[0] and text != "COMMIT":
+            continue  # a worker without a job does nothing
         answer = client.attempt(text)
         seen.append((answer.state, answer.error["M"]) if answer.state else (answer.tag, answer.rows))
         if answer.state:
@@ -154,7 +160,7 @@ class Arena:
         return seen, error
 
     def judge(self, *case):
-        holder, rival, _, moment, _ = case
+        holder, rival, level, moment, _ = case
         if not (outcome := self.race(*case)):
             return "refused"
         (seen, error), tables = outcome, self.db.root.sql(STATE)
@@ -173,6 +179,9 @@ class Arena:
                 return "violation"
         if not error and tables == twin_tables and seen == twin_seen[: len(seen)]:
             return "as alone"
+        may_skip = NATIVE and RIVALS[rival].skips and (level, moment) == ("read committed", "undecided")
+        if may_skip and "insert" not in holder and seen == [NO_ROW, ("COMMIT", "")] and tables == untouched:
+            return "skipped"
         print(
             f"wrong: {self.mode} {case}\n  saw {seen}, left {tables}\n  alone {twin_seen}, left {twin_tables}",
             flush=True,

@@ -13,6 +13,7 @@
 #include "rm-agent/at/read/named_rows.h"
 #include "rm-agent/at/session/scan_keys.h"
 #include "rm-agent/at/text/equalities.h"
+#include "rm-agent/at/text/glance.h"
 #include "rm-agent/at/text/splits.h"
 #include "rm-agent/db/driver.h"
 #include "undo/quote.h"
@@ -310,6 +311,9 @@ static void add_given_rows(const struct work *w, struct equalities *e,
 #define ER_ROW_IS_REFERENCED_2 1451
 #define ER_NO_REFERENCED_ROW   1216
 #define ER_NO_REFERENCED_ROW_2 1452
+/* A cascade would have made a duplicate key. */
+#define ER_FOREIGN_DUPLICATE_KEY   1761
+#define ER_FOREIGN_DUPLICATE_KEY_2 1762
 
 /* The referenced values of the rows that a DELETE has met. Exclusive, because children share them. */
 static int add_referenced_keys(const struct work *statement,
@@ -327,11 +331,35 @@ static int add_referenced_keys(const struct work *statement,
 				  SPAN(statement->target->name), err_name(rc));
 }
 
-/* The values that the statement gives to foreign keys. Their parents' writers hold them. */
-static int add_parent_keys(struct work *w, struct equalities *e,
-			   struct lock_keys *keys)
+/* The columns in "(`db`.`table`, CONSTRAINT `name` FOREIGN KEY (columns) REFERENCES …", which InnoDB
+ * does not translate. Empty if the message lacks them, or is about another table. */
+static struct bytes violated_columns(const char *message, struct bytes table)
 {
+	const char *constraint = strstr(message, ", CONSTRAINT ");
+	const char *start =
+		constraint ? strstr(constraint, " FOREIGN KEY (") : NULL;
+	const char *end = start ? strstr(start, ") REFERENCES ") : NULL;
+
+	if (!end || (size_t)(constraint - message) < table.len + 2 ||
+	    constraint[-1] != *(constraint - table.len - 2) ||
+	    memcmp(constraint - table.len - 1, table.data, table.len) != 0)
+		return BYTES("");
+	start += strlen(" FOREIGN KEY (");
+	return (struct bytes){ (const uint8_t *)start, (size_t)(end - start) };
+}
+
+/* The values that the statement gives to foreign keys. Their parents' writers hold them.
+ * *is_unnamed: the one that the error `message` is about may have other values. */
+static int add_parent_keys(struct work *w, struct equalities *e,
+			   const char *message, struct lock_keys *keys,
+			   bool *is_unnamed)
+{
+	const size_t n_rows = named_rows_count_written(w->st);
+	bool is_found = false, is_given = n_rows > 0 && w->st->n_upserts == 0;
 	int rc = load_keyed_target(w, &w->st->target);
+	const struct bytes violated =
+		w->target ? violated_columns(message, w->target->table->name)
+			  : BYTES("");
 
 	if (rc == OK && w->target && value_keys_load(w->target) != OK)
 		return at_no_memory(w->at);
@@ -342,16 +370,24 @@ static int add_parent_keys(struct work *w, struct equalities *e,
 		struct named_key k = { .columns = columns,
 				       .n_columns = v->n,
 				       .foreign = v };
+		bool may_be_violated = true;
 
 		if (v->role != ROLE_REFERS || v->n == 0 || v->n > KEY_PARTS_MAX)
 			continue;
-		for (size_t c = 0; c < v->n; c++)
+		for (size_t c = 0; c < v->n; c++) {
 			columns[c] = v->parts[c].column;
+			may_be_violated &= glance_mentions(
+				violated,
+				w->target->table->columns[columns[c]].name);
+		}
 		buf_init(&k.values, &w->arena->as_mem);
 		add_given_rows(w, e, &k);
+		is_found |= may_be_violated;
+		is_given &= !may_be_violated || k.n_rows == n_rows;
 		rc = e->error == OK ? add_named_key(w, &k, keys)
 				    : at_no_memory(w->at);
 	}
+	*is_unnamed = !is_found || !is_given;
 	return rc;
 }
 
@@ -637,6 +673,15 @@ int named_keys_collect(const struct work *statement, uint64_t n_locked,
 				      statement->done.warnings > 0;
 	const bool met_rows = has_met_rows(statement);
 	const int error = statement->failed ? db_error(at->db)->native : 0;
+	const bool has_child = error == ER_ROW_IS_REFERENCED ||
+			       error == ER_ROW_IS_REFERENCED_2;
+	const bool lacks_parent = error == ER_NO_REFERENCED_ROW ||
+				  error == ER_NO_REFERENCED_ROW_2;
+	/* A lookup replaces the connection's error. */
+	const char *message =
+		lacks_parent ? arena_text(w.arena,
+					  bytes_of(db_error(at->db)->message))
+			     : NULL;
 	struct scans scans = { 0 };
 	struct duplicate duplicate;
 	const bool is_duplicate =
@@ -646,6 +691,12 @@ int named_keys_collect(const struct work *statement, uint64_t n_locked,
 	int rc;
 
 	at->local.n_keys = 0;
+	check->is_unnamed = error == ER_FOREIGN_DUPLICATE_KEY ||
+			    error == ER_FOREIGN_DUPLICATE_KEY_2 ||
+			    (has_child && (st->kind != SQL_DELETE || fires ||
+					   statement->target->cat.cascades));
+	if (check->is_unnamed)
+		return OK;
 	if (n_tables == 0 && !met_rows && !is_duplicate && !fires &&
 	    !trust_calls_reader(at, st))
 		return OK;
@@ -658,12 +709,11 @@ int named_keys_collect(const struct work *statement, uint64_t n_locked,
 	/* First, because a lookup may replace the statement's target. */
 	if (rc == OK && fires)
 		rc = scans_add_triggers(&scans, &w, statement->target->table);
-	if (rc == OK && st->kind == SQL_DELETE &&
-	    (error == ER_ROW_IS_REFERENCED || error == ER_ROW_IS_REFERENCED_2))
+	if (rc == OK && has_child)
 		rc = add_referenced_keys(statement, &keys);
-	if (rc == OK &&
-	    (error == ER_NO_REFERENCED_ROW || error == ER_NO_REFERENCED_ROW_2))
-		rc = add_parent_keys(&w, &e, &keys);
+	if (rc == OK && lacks_parent)
+		rc = add_parent_keys(&w, &e, message ? message : "", &keys,
+				     &check->is_unnamed);
 	if (rc == OK && (met_rows || is_duplicate))
 		rc = add_written_keys(&w, &e, is_duplicate ? &duplicate : NULL,
 				      &keys, &check->is_unnamed);

@@ -19,6 +19,7 @@ MUST_CHECK int named_keys_collect_early(const struct work *statement,
  *
  * A write that has failed for a duplicate key also names the value that the error shows.
  * One that has broken a foreign key also names the referenced values; a DELETE's are exclusive.
+ * Where such values are unknown, it sets check->is_unnamed.
  */
 MUST_CHECK int named_keys_collect(const struct work *statement,
 				  uint64_t n_locked,

@@ -266,7 +266,7 @@ int wait_keys_check_write(struct work *w, uint64_t began_us,
 	/* Changed rows are checked at the local commit. */
 	rc = at->backend->collect_reads(w, w->ran && !w->failed ? n_changed : 0,
 					&check);
-	/* The failed statement keeps the duplicated row locked, so no rollback has removed it yet. */
+	/* The failed statement keeps the row or the gap in its way locked, so no rollback has changed it yet. */
 	if (rc == OK && check.is_unnamed) {
 		k.until_ms = clock_ms() + at->opt.lock_wait_ms;
 		return local_keep_whole_key(at) == OK

@@ -33,7 +33,7 @@ struct statement_check {
 	struct bytes *early_keys; /* in at->call_arena */
 	size_t n_early_keys;
 	bool has_scan, is_wide, is_hidden; /* as in mysql/scans.h */
-	/* A write has failed for a duplicate key, and neither it nor the error tells the value. */
+	/* A write has failed for a duplicate or a foreign key, and neither it nor the error tells the value. */
 	bool is_unnamed;
 	bool may_be_coarse; /* set by the caller, at a plain read's first run */
 	/* A bit for each slot of read_waits.busy_until_ms whose table has got a coarse scan. */

@@ -351,6 +351,41 @@ def a_foreign_key_waits_for_the_other_table(db: Database) -> None:
                 check_equal(f"{second} after the rollback", answer.result().error, None)
 
 
+def a_foreign_key_with_unknown_values_waits_for_all_holders(db: Database) -> None:
+    if db.kind == PG:
+        return
+    db.admin.run(
+        "CREATE TABLE town (id int PRIMARY KEY, a int, b int, UNIQUE (a, b))",
+        "CREATE TABLE street (id int PRIMARY KEY, town int DEFAULT 2, a int, b int,"
+        " FOREIGN KEY (town) REFERENCES town (id) ON DELETE CASCADE, FOREIGN KEY (a, b) REFERENCES town (a, b))",
+        "CREATE TABLE house (id int PRIMARY KEY, street int, FOREIGN KEY (street) REFERENCES street (id))",
+        "INSERT INTO town VALUES (1, 1, 1), (2, 1, 2), (3, 1, 3)",
+        "INSERT INTO street VALUES (1, 1, 1, 1), (3, 3, NULL, NULL)",
+    )
+    delete = "DELETE FROM town WHERE id = 2"
+    for first, second in (
+        (delete, "INSERT INTO street (id, town) VALUES (2, 1 + 1)"),
+        (delete, "INSERT INTO street (id, town) VALUES (4, 1), (2, 1 + 1)"),
+        (delete, "INSERT INTO street (id) VALUES (2)"),
+        (delete, "INSERT INTO street (id, town) SELECT 2, id + 1 FROM street WHERE id = 1"),
+        (delete, "INSERT INTO street (id, town) VALUES (1, 1) ON DUPLICATE KEY UPDATE town = 2"),
+        (delete, "UPDATE street SET town = 1, b = 2 WHERE id = 1"),
+        ("INSERT INTO house VALUES (1, 3)", "DELETE FROM town WHERE id = 3"),
+        ("UPDATE street SET b = 2 WHERE id = 1", "UPDATE town SET b = 7 WHERE id = 2"),
+    ):
+        with block(db.holder, first, decision="rollback") as holder, block(db.rival):
+            check(f"the server refuses {second}", db.twin.ask(second).error in (1451, 1452))
+            for is_explicit in False, True:
+                got = db.rival.transact(second, is_explicit)
+                check(f"{second} after {first}", got.error in CONFLICTS and holder in got.message, got)
+    orphan = "INSERT INTO street (id, town) VALUES (2, 1 + 1)"
+    for decision in "rollback", "commit":
+        with block(db.waiter):
+            with block(db.holder, delete, decision=decision):
+                answer = waiting(db.waiter, orphan)
+            check_equal(f"after a {decision}", answer.result().error, 1452 if decision == "commit" else None)
+
+
 def a_named_lock_lasts_until_the_decision(db: Database) -> None:
     if db.kind == PG:
         with block(db.rival):
@@ -817,6 +852,7 @@ CASES = [
     a_duplicate_of_an_undecided_row_is_a_conflict,
     an_error_of_an_undecided_value_is_a_conflict,
     a_foreign_key_waits_for_the_other_table,
+    a_foreign_key_with_unknown_values_waits_for_all_holders,
     a_named_lock_lasts_until_the_decision,
     a_lock_in_a_function_or_trigger_is_refused,
 ]

@@ -139,7 +139,7 @@ int probe_note_unplanned(struct treaty_at *at)
 	return at_db_code(at, rc, "joining");
 }
 
-int probe_refuse_stream(struct treaty_at *at)
+int probe_refuse_copy(struct treaty_at *at, const char *why)
 {
 	struct db_result r;
 	int rc = capture_query(at->db,
@@ -152,5 +152,6 @@ int probe_refuse_stream(struct treaty_at *at)
 		return OK;
 	return at_fail(
 		at, E_UNSUPPORTED,
-		"refused: a text with COPY sends its rows before they could wait for undecided changes; use SELECT, or run it after SET LOCAL treaty.reads = 'undecided'");
+		"refused: %s, or run it after SET LOCAL treaty.reads = 'undecided'",
+		why);
 }

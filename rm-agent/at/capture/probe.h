@@ -26,8 +26,9 @@ MUST_CHECK int probe_before(struct treaty_at *at, struct at_run *run,
 MUST_CHECK int probe_again(struct treaty_at *at, const struct at_run *run,
 			   struct bytes text);
 
-/* Refuses a text whose rows go straight to the client, unless the session has opted out. */
-MUST_CHECK int probe_refuse_stream(struct treaty_at *at);
+/* Refuses a text whose rows or error go straight to the client, unless the session has opted out.
+ * `why` has the reason and a remedy. */
+MUST_CHECK int probe_refuse_copy(struct treaty_at *at, const char *why);
 
 /* For a locking text whose rows stream: capture must search its whole tables. */
 MUST_CHECK int probe_note_unplanned(struct treaty_at *at);

@@ -11,6 +11,7 @@
 #include "rm-agent/at/session/wait.h"
 #include "rm-agent/at/session/wrapped.h"
 #include "rm-agent/at/text/glance.h"
+#include "rm-agent/at/text/intent.h"
 
 #include <stdio.h>
 
@@ -824,7 +825,14 @@ int capture_admit(struct treaty_at *at, const struct sql_script *script)
 	if (rc == OK)
 		rc = join_now(at, tx);
 	if (rc == OK && tx && sends_probes(&l->capture) && scans_tables(script))
-		rc = probe_refuse_stream(at);
+		rc = probe_refuse_copy(
+			at,
+			"a text with COPY sends its rows before they could wait for undecided changes; use SELECT");
+	if (rc == OK && tx && !at->proxy && errors_wait(at) &&
+	    intent_of(at->dialect, script->text, INTENT_WRITES))
+		rc = probe_refuse_copy(
+			at,
+			"PQgetResult() would report the error of a COPY FROM before it could wait for undecided changes; use INSERT or the proxy");
 	if (rc == OK && tx && !l->capture.hooked &&
 	    keeps_locks_of(at, script->text))
 		rc = probe_note_unplanned(at);

@@ -339,5 +339,22 @@ def test_the_error_of_a_copy_waits_in_the_proxy(w: Any) -> None:
         check_copy_waits(s)
 
 
+def check_copy_is_refused(s: Setup) -> None:
+    with closing(Library(s.db)) as library:
+        xid, text = s.begin(library), "COPY card (id, code) FROM STDIN"
+        run(library, "BEGIN")
+        answer = library.attempt(text)
+        check(text, answer.state == "0A000" and "use INSERT" in answer.error["M"], answer)
+        # The next call ends the COPY that has begun.
+        run(library, "ROLLBACK", "BEGIN", "SET LOCAL treaty.reads = 'undecided'", text, "ROLLBACK")
+        s.w.finish(xid, "rollback")
+
+
+def test_libtreaty_refuses_a_copy_whose_error_cannot_wait(w: Any) -> None:
+    check_copy_is_refused(s := setup_of(w))
+    with probing(s):
+        check_copy_is_refused(s)
+
+
 if __name__ == "__main__":
     main(globals())

@@ -435,6 +435,8 @@ struct at_gate_scope session_scope(const struct session *s)
 
 	scope.refuse_writes = scope.unbound || !xid_state_may_write(&s->xid);
 	scope.respect_locks = strict && !scope.xid && !scope.refuse_writes;
+	scope.waits = s->proxy->config->wait_keys && !scope.xid &&
+		      !scope.respect_locks;
 	return scope;
 }
 

@@ -52,6 +52,8 @@ MUST_CHECK int agent_tx_begin(struct treaty_tx *tx);
 /* An object that stands for no transaction in lock checks. It is never bound, and
  * treaty_release() frees it. NULL: out of memory. */
 struct treaty_tx *agent_tx_outside(struct treaty *t);
+/* From now on, the lock checks of such an object ignore the locks of `xid`; "": of nobody. */
+void agent_tx_excuse(struct treaty_tx *tx, const char *xid);
 
 /* A branch of this process was opened that must be ended before the commit:
  * treaty_commit() is refused until then, and for good if it voted no. By the

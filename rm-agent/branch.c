@@ -377,6 +377,23 @@ static int look_for_nobody(struct treaty *t, struct msg *m,
 	return rc;
 }
 
+/* The transaction of look_for_nobody() is younger than the statement, so its begin proves nothing.
+ * And treatyd 0.9.0 neither knows .outside_of nor tells the time of a rollback without an xid, so
+ * there the statement passes as it did in that release. */
+static int adapt_to_outside(const struct treaty_tx *tx, int rc,
+			    struct agent_conflict *c)
+{
+	if (rc != OK && c->holder[0] &&
+	    strcmp(c->holder, tx->outside_of) == 0) {
+		*c = (struct agent_conflict){ 0 };
+		rc = OK;
+	}
+	if (rc == OK && c->undo_age_us == 0)
+		c->undo_age_us = UINT64_MAX;
+	c->undo_precedes_begin = false;
+	return rc;
+}
+
 int agent_lock_check(struct treaty *t, struct treaty_tx *tx,
 		     struct bytes resource, const struct bytes *lock_keys,
 		     size_t n_lock_keys, size_t n_shared_keys, uint64_t wait_ms,
@@ -399,6 +416,7 @@ int agent_lock_wait(struct treaty *t, struct treaty_tx *tx,
 		.list = lock_keys,
 		.n_list = n_lock_keys,
 		.n_shared = n_shared_keys,
+		.outside_of = bytes_of(tx ? tx->outside_of : ""),
 	};
 	int rc = handle_enter(t);
 
@@ -422,6 +440,8 @@ int agent_lock_wait(struct treaty *t, struct treaty_tx *tx,
 	} else {
 		rc = look_for_nobody(t, &m, pause, conflict);
 	}
+	if (tx && tx->outside && conflict && !t->agent->seata)
+		rc = adapt_to_outside(tx, rc, conflict);
 	if (rc == E_UNKNOWN)
 		rc = E_TIMEOUT; /* a question leaves nothing behind */
 	handle_leave(t);

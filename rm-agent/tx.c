@@ -685,6 +685,14 @@ struct treaty_tx *agent_tx_outside(struct treaty *t)
 	return tx;
 }
 
+void agent_tx_excuse(struct treaty_tx *tx, const char *xid)
+{
+	const size_t len = strlen(xid);
+
+	REQUIRE(tx->outside && len <= XID_LEN_MAX);
+	memcpy(tx->outside_of, xid, len + 1);
+}
+
 int agent_tx_begin(struct treaty_tx *tx)
 {
 	int rc;

@@ -38,6 +38,7 @@ struct treaty_tx {
 	bool unnamed; /* TREATY_NOT_BEGUN was handed out: no commit any more */
 	bool began;   /* else joined */
 	bool outside; /* see agent_tx_outside() */
+	char outside_of[XID_LEN_MAX + 1]; /* see agent_tx_excuse() */
 	bool is_mark;
 	bool is_lent; /* to the function of treaty_retry(), which releases it */
 	bool message; /* commit does not wait for its phase two */

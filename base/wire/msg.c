@@ -86,6 +86,7 @@ static const struct field fields[] = {
 	[70] = { KIND_BYTES, offsetof(struct msg, receipts) },
 	[71] = { KIND_BYTES, offsetof(struct msg, marks) },
 	[72] = { KIND_FLAG, offsetof(struct msg, knows_scans) },
+	[73] = { KIND_BYTES, offsetof(struct msg, outside_of) },
 };
 
 static const char *const names[] = {

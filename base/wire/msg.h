@@ -171,10 +171,11 @@ struct msg {
 	uint64_t undo_age_us;
 	bool undo_precedes_begin;
 	bool knows_scans; /* with those two: the check has covered the scans of marks.h */
-	bool needs_receipt;    /* WORK */
-	struct bytes receipts; /* COMMIT */
-	struct bytes marks;    /* REGISTER: base/wire/marks.h */
-	struct bytes leader;   /* BYE of a standby: the address to go to */
+	struct bytes outside_of; /* LOCK_CHECK */
+	bool needs_receipt;      /* WORK */
+	struct bytes receipts;   /* COMMIT */
+	struct bytes marks;      /* REGISTER: base/wire/marks.h */
+	struct bytes leader;     /* BYE of a standby: the address to go to */
 
 	const uint64_t *schedule_ms; /* one field of 8 bytes for each */
 	size_t n_schedule;

@@ -24,6 +24,11 @@ static bool gate_judges(struct myproxy *c)
 	return at_gate_judges(c->s->gate, session_scope(c->s));
 }
 
+static bool gate_judges_text(struct myproxy *c, struct bytes sql)
+{
+	return at_gate_judges_text(c->s->gate, session_scope(c->s), sql);
+}
+
 /* ---- SET treaty_xid ---- */
 
 /* In a prepared statement the value may be a parameter: then *n_params is 1. */
@@ -155,7 +160,7 @@ static bool may_pipeline(struct myproxy *c,
 {
 	const struct mywire_statement *st = request->statement;
 
-	return !gate_judges(c) && !c->s->xid.once &&
+	return !gate_judges_text(c, request->sql) && !c->s->xid.once &&
 	       request->text.kind != MYWIRE_TEXT_USE &&
 	       request->text.kind != MYWIRE_TEXT_KILL_QUERY &&
 	       !c->previous.copied &&
@@ -239,10 +244,11 @@ static void route_statement(struct myproxy *c, struct myproxy_request *request)
 {
 	const struct at_gate_scope scope = session_scope(c->s);
 	const bool in_xid = scope.xid && scope.xid[0];
+	const bool is_judged = gate_judges_text(c, request->sql);
 	enum at_route route = AT_ROUTE_PASS;
 
 	buf_clear(&c->last);
-	if (request->statement && gate_judges(c) &&
+	if (request->statement && is_judged &&
 	    mywire_syntax_differs(request->statement->syntax, c->syntax,
 				  request->sql)) {
 		/* Its literals cannot be told from its names any more. */
@@ -254,7 +260,7 @@ static void route_statement(struct myproxy *c, struct myproxy_request *request)
 	c->previous.renamed = false;
 	(void)previous_expect(&c->previous, request->sql);
 	if (!bypasses_gate(&request->text)) {
-		if (gate_judges(c) && myproxy_confirm_status(c) != OK)
+		if (is_judged && myproxy_confirm_status(c) != OK)
 			return;
 		route = at_gate_route(c->s->gate, scope, request->sql);
 	}

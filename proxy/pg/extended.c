@@ -79,7 +79,7 @@ enum pg_step pg_handle_parse(struct pg_connection *c,
 	answers = sets_xid && parse.name.len == 0;
 	if (answers && !pg_at_rest(c))
 		return PG_STEP_REST;
-	if (!sets_xid && pg_is_judged(c))
+	if (!sets_xid && pg_text_is_judged(c, parse.sql))
 		binds = pg_ahead_binds(stream_peek(&c->s->client), m->size,
 				       c->s->message_max, parse.name);
 	if (binds == PG_AHEAD_WAIT)
@@ -135,7 +135,7 @@ static struct pg_portal *add_portal(struct pg_connection *c, struct bytes name,
 	if (!pg_has_memory(c, portal ? OK : E_NOMEM))
 		return NULL;
 	portal->kind = kind;
-	portal->judged = pg_is_judged(c);
+	portal->judged = kind == PG_PORTAL_ENGINE || pg_is_judged(c);
 	memcpy(portal->xid, current_xid(c), strlen(current_xid(c)));
 	return portal;
 }
@@ -287,13 +287,16 @@ static enum pg_step refuse_unknown_statement(struct pg_connection *c,
 enum pg_step pg_handle_bind(struct pg_connection *c, const struct pg_message *m)
 {
 	struct pg_tracker *t = &c->tracker;
-	const bool judged = pg_is_judged(c);
+	const struct pg_statement *named;
 	struct pg_statement *s = c->held;
-	bool certain = true;
+	bool certain = true, judged;
 	struct pg_bind bind;
 
 	if (!pg_read_bind(m->body, &bind))
 		return pg_handle_malformed(c, m);
+	named = s ? s : pg_tracker_statement(t, bind.statement, &certain);
+	judged = named ? pg_text_is_judged(c, named->parse.sql)
+		       : pg_is_judged(c);
 	if (judged && bytes_equal(bind.statement, BYTES(PG_SCRATCH))) {
 		drop_held(c);
 		return pg_refuse_request(c, m, "42939",

@@ -7,6 +7,11 @@ bool pg_is_judged(struct pg_connection *c)
 	return at_gate_judges(c->s->gate, session_scope(c->s));
 }
 
+bool pg_text_is_judged(struct pg_connection *c, struct bytes sql)
+{
+	return at_gate_judges_text(c->s->gate, session_scope(c->s), sql);
+}
+
 bool pg_reads_backslashes(const struct pg_connection *c)
 {
 	return strcmp(c->standard_strings, "off") == 0;
@@ -181,7 +186,7 @@ bool pg_route_text(struct pg_connection *c, struct bytes sql,
 {
 	struct at_gate *gate = c->s->gate;
 	const struct at_gate_scope scope = session_scope(c->s);
-	const bool judged = at_gate_judges(gate, scope);
+	const bool judged = at_gate_judges_text(gate, scope, sql);
 
 	*route = AT_ROUTE_PASS;
 	/* It ends the xid, and the server refuses it inside a transaction. */

@@ -49,6 +49,8 @@ enum pg_step pg_handle_close(struct pg_connection *c,
 
 /* Whether the next statement must be judged before it runs. */
 bool pg_is_judged(struct pg_connection *c);
+/* That, or the gate judges this text alone. */
+bool pg_text_is_judged(struct pg_connection *c, struct bytes sql);
 /* Whether standard_conforming_strings is off. */
 bool pg_reads_backslashes(const struct pg_connection *c);
 /* Asks the gate about a text, and sends the error of a refusal. False: that needs the

@@ -1,6 +1,7 @@
 #include "rm-agent/at/wrap.h"
 
 #include "base/os/library_call.h"
+#include "rm-agent/at/session/behind_barrier.h"
 #include "rm-agent/at/unprotected.h"
 #include "rm-agent/db/dsn.h"
 
@@ -22,12 +23,14 @@ struct treaty_at *at_find(const void *native)
 	return k ? CONTAINER_OF(k, struct treaty_at, known) : NULL;
 }
 
-void at_note_barrier(const void *native, bool is_behind)
+void at_note_barrier(const void *native, const char *gid, uint64_t began_us)
 {
 	struct treaty_at *at = at_find(native);
 
-	if (at)
-		at->behind_barrier = is_behind;
+	if (at && gid)
+		behind_barrier_enter(at, bytes_of(gid), began_us);
+	else if (at)
+		at->behind_barrier = false;
 }
 
 /* ---- wrapping ---- */
@@ -48,6 +51,7 @@ static void at_fini(struct treaty_at *at)
 	at_options_fini(&at->opt);
 	watched_session_fini(&at->activity.watched);
 	at_resource_release(at->resource);
+	agent_tx_free(at->nobody);
 	mem_free(at->mem, at);
 }
 
@@ -90,6 +94,10 @@ static struct treaty_at *at_new(const struct at_link *link, struct db *db,
 		rc = changes_init(at);
 	if (rc == OK)
 		rc = at_options_init(&at->opt, options);
+	if (rc == OK && link->handle) {
+		at->nobody = agent_tx_outside(link->handle);
+		rc = at->nobody ? OK : E_NOMEM;
+	}
 	if (rc == OK)
 		return at;
 	at_fini(at);
@@ -150,6 +158,7 @@ int at_wrap(const struct at_link *link, struct db *db, const void *native,
 		return rc;
 	}
 	at->targets.shared = at_resource_catalog(at->resource);
+	at->is_lenient = true;
 	at->wait_keys = link->treatyd && !agent_no_wait_reads(link->treatyd);
 	BACKEND_DO(at, attach, at);
 	*out = at;

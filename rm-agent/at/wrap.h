@@ -9,9 +9,10 @@
 
 /* The wrapper of a native connection, or NULL. */
 struct treaty_at *at_find(const void *native);
-/* Says whether the open local transaction of a native connection is behind a barrier. It does
- * nothing unless that is wrapped. */
-void at_note_barrier(const void *native, bool is_behind);
+/* Says that the open local transaction of a native connection is behind the barrier of `gid`, or
+ * with NULL that it is not. Unless `began_us` is 0, the barrier was its first statement, at that
+ * time. It does nothing unless the connection is wrapped. */
+void at_note_barrier(const void *native, const char *gid, uint64_t began_us);
 /* Wrap `db` (taken over on OK). */
 MUST_CHECK int at_wrap(const struct at_link *link, struct db *db,
 		       const void *native,

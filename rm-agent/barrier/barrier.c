@@ -1,7 +1,9 @@
 #include "base/json.h"
+#include "base/os/clock.h"
 #include "rm-agent/agent.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/barrier/barrier_claim.h"
+#include "rm-agent/barrier/barrier_conflict.h"
 #include "rm-agent/barrier/barrier_result.h"
 #include "rm-agent/barrier/barrier_rule.h"
 #include "rm-agent/barrier/barrier_sql.h"
@@ -76,11 +78,19 @@ static int check(const void *conn, const struct task *k)
 static int finish(int rc, const void *conn, struct db *db,
 		  const struct db_error *error, const struct task *k)
 {
+	const uint64_t began_us = clock_us();
+
 	if (rc != OK)
 		return agent_fail(rc, "barrier: %s", error->message);
 	rc = run(db, k);
-	if (rc == OK && k->verdict)
-		at_note_barrier(conn, true);
+	if (rc == OK && k->verdict) {
+		const bool is_first =
+			k->what != CONTENT && k->barrier.number <= 1;
+
+		if (is_first)
+			(void)barrier_conflict_take();
+		at_note_barrier(conn, k->barrier.gid, is_first ? began_us : 0);
+	}
 	db_free(db);
 	return rc;
 }

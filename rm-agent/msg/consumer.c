@@ -1,5 +1,6 @@
 #include "rm-agent/msg/consumer.h"
 
+#include "rm-agent/barrier/barrier_conflict.h"
 #include "rm-agent/barrier/barrier_sql.h"
 #include "rm-agent/handle.h"
 #include "rm-agent/msg/target.h"
@@ -37,7 +38,13 @@ static void deliver(const struct consumer *consumer,
 		delivery_result(d, TREATY_MSG_REFUSED, result);
 		return;
 	}
+	(void)barrier_conflict_take();
 	answer = consumer->c.on_message(consumer->ctx, d);
+	why = barrier_conflict_take();
+	if (why && !(d->later && answer == TREATY_MSG_LATER)) {
+		treaty_delivery_error(d, why);
+		answer = TREATY_MSG_RETRY;
+	}
 	result->later = d->later && answer == TREATY_MSG_LATER;
 	if (!result->later)
 		delivery_result(d, answer, result);

@@ -1,3 +1,4 @@
+#include "base/os/clock.h"
 #include "base/os/library_call.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/barrier/barrier_rule.h"
@@ -213,7 +214,7 @@ static void end_unwound_work(const struct running_work *r)
 {
 	if (!r->w)
 		return;
-	at_note_barrier(r->w->conn, false);
+	at_note_barrier(r->w->conn, NULL, 0);
 	(void)end_work(
 		r->m, r->db,
 		agent_fail(
@@ -224,6 +225,7 @@ static void end_unwound_work(const struct running_work *r)
 
 static int run_work(struct treaty_msg *m, struct db *db, const struct work *w)
 {
+	const uint64_t began_us = clock_us();
 	struct running_work running ON_EXIT(end_unwound_work) = { m, db, NULL };
 	int rc = tag_transaction(db);
 
@@ -232,11 +234,11 @@ static int run_work(struct treaty_msg *m, struct db *db, const struct work *w)
 			       db_failed(m, db, rc,
 					 "beginning its local transaction"));
 	agent_error_clear();
-	at_note_barrier(w->conn, true);
+	at_note_barrier(w->conn, treaty_msg_xid(m), began_us);
 	running.w = w;
 	rc = work(w, db);
 	running.w = NULL;
-	at_note_barrier(w->conn, false);
+	at_note_barrier(w->conn, NULL, 0);
 	return end_work(m, db, rc);
 }
 

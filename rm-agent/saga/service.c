@@ -1,6 +1,7 @@
 #include "rm-agent/saga/service.h"
 
 #include "base/log.h"
+#include "rm-agent/barrier/barrier_conflict.h"
 #include "rm-agent/barrier/barrier_sql.h"
 #include "rm-agent/handle.h"
 
@@ -57,6 +58,7 @@ static void run(void *ctx, const struct agent_command *c,
 	const struct service *service = ctx;
 	enum treaty_saga_answer answer;
 	struct treaty_saga_call call;
+	const char *conflict;
 
 	if (c->type == COMMAND_COMMIT) {
 		result->status = BRANCH_COMMITTED; /* nothing is to be done */
@@ -66,7 +68,13 @@ static void run(void *ctx, const struct agent_command *c,
 		buf_put_text(result->error, "the agent is out of memory");
 		return;
 	}
+	(void)barrier_conflict_take();
 	answer = service->s.on_call(service->ctx, &call);
+	conflict = barrier_conflict_take();
+	if (conflict) {
+		treaty_saga_error(&call, NULL, conflict);
+		answer = TREATY_SAGA_UNKNOWN;
+	}
 	/* What follows would go on without it: it is to be given again. */
 	if (answer == TREATY_SAGA_DONE && call.no_output && !call.compensates)
 		answer = TREATY_SAGA_UNKNOWN;

@@ -1,6 +1,7 @@
 #include "rm-agent/tcc/operation.h"
 
 #include "base/log.h"
+#include "rm-agent/barrier/barrier_conflict.h"
 #include "rm-agent/barrier/barrier_sql.h"
 #include "rm-agent/handle.h"
 
@@ -56,10 +57,18 @@ static const enum branch_status status_of[2][3] = {
 static enum treaty_tcc_outcome ask(struct treaty_tcc *op)
 {
 	const struct treaty_tcc_action *a = &op->action->a;
+	enum treaty_tcc_outcome outcome;
+	const char *conflict;
 
-	return op->type == OPERATION_CONFIRM
-		       ? a->on_confirm(op->action->ctx, op)
-		       : a->on_cancel(op->action->ctx, op);
+	(void)barrier_conflict_take();
+	outcome = op->type == OPERATION_CONFIRM
+			  ? a->on_confirm(op->action->ctx, op)
+			  : a->on_cancel(op->action->ctx, op);
+	conflict = barrier_conflict_take();
+	if (!conflict)
+		return outcome;
+	treaty_tcc_error(op, conflict);
+	return TREATY_TCC_RETRY;
 }
 
 /* What the callback says, made sense of. */

@@ -1,5 +1,6 @@
 #include "rm-agent/tcc/operation.h"
 
+#include "rm-agent/barrier/barrier_conflict.h"
 #include "rm-agent/calls/scope.h"
 #include "rm-agent/handle.h"
 #include "rm-agent/pending.h"
@@ -88,13 +89,20 @@ static int call_on_try(struct treaty_tcc *op, struct treaty_tx *outside,
 static int run_try(struct treaty_tcc *op, void *arg)
 {
 	struct treaty_tx *outside = NULL;
+	const char *conflict;
 	/* Otherwise its writes on a wrapped connection are undone twice: by AT, and by cancel. */
 	int rc = treaty_outside(op->tx->t, &outside);
 
 	if (rc != OK)
 		return rc;
 	agent_error_clear();
+	(void)barrier_conflict_take();
 	rc = call_on_try(op, outside, arg);
+	conflict = barrier_conflict_take();
+	if (conflict) {
+		treaty_tcc_error(op, conflict);
+		rc = E_CONFLICT;
+	}
 	if (rc != OK)
 		return try_failed(op, rc);
 	return treaty_tcc_save(op);

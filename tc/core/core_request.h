@@ -265,6 +265,8 @@ struct request {
 	const struct bytes *lock_keys; /* REGISTER, LOCK_CHECK; RELEASE: one */
 	size_t n_lock_keys;
 	size_t n_shared_keys; /* so many at their end are wanted shared */
+	/* LOCK_CHECK: an xid whose locks are no obstacle. Any other text names nobody. */
+	struct bytes outside_of;
 	struct queue_request queue;
 	/* The core's own notes about a request that it handles again; see scan.h. */
 	struct {

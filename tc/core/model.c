@@ -658,6 +658,7 @@ static const size_t texts[] = {
 	offsetof(struct request, traceparent),
 	offsetof(struct request, key),
 	offsetof(struct request, receipts),
+	offsetof(struct request, outside_of),
 };
 
 static struct bytes *text_of(struct request *rq, size_t i)

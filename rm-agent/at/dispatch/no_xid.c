@@ -1,6 +1,7 @@
 #include "rm-agent/at/dispatch/no_xid.h"
 
 #include "base/bytes.h"
+#include "rm-agent/at/protect/outside.h"
 #include "rm-agent/at/resource/capture_state.h"
 #include "rm-agent/at/session/kept_locks.h"
 #include "rm-agent/at/session/wrapped.h"
@@ -94,9 +95,11 @@ int no_xid_admit(struct treaty_at *at, struct bytes sql)
 
 bool no_xid_respects_locks(struct treaty_at *at, struct bytes sql)
 {
-	return at->link.treatyd && rule_of(at) == UNBOUND_OUTSIDE &&
-	       !capture_is_in_use(capture_known_mode(at->resource)) &&
-	       intent_of(at->dialect, sql, INTENT_WRITES);
+	if (!at->link.treatyd || rule_of(at) == UNBOUND_NO_RULE ||
+	    capture_is_in_use(capture_known_mode(at->resource)))
+		return false;
+	no_xid_sync(at);
+	return at->behind_barrier || outside_writes_or_locks(at->dialect, sql);
 }
 
 /* ---- strict roles ---- */

@@ -28,7 +28,8 @@ void no_xid_follow(struct treaty_at *at, struct bytes sql);
 /* Call it around a change of the local transaction that has no text. */
 void no_xid_sync(struct treaty_at *at);
 
-/* Whether the text is an outside write, and only the coordinator knows the locks on its rows. */
+/* Whether the text writes or locks rows without an xid, or is behind a barrier, and only the
+ * coordinator knows which rows are undecided. */
 bool no_xid_respects_locks(struct treaty_at *at, struct bytes sql);
 /* Whether the text is outside, and the session's strict role could refuse it. */
 bool no_xid_needs_mark(struct treaty_at *at, struct bytes sql);

@@ -7,6 +7,7 @@
 #include "rm-agent/at/mysql/isolation.h"
 #include "rm-agent/at/postgres/audit.h"
 #include "rm-agent/at/protect/outside.h"
+#include "rm-agent/at/session/behind_barrier.h"
 #include "rm-agent/at/session/kept_locks.h"
 #include "rm-agent/at/shape/shape.h"
 #include "rm-agent/at/text/glance.h"
@@ -29,11 +30,11 @@ struct at_gate {
 	struct at_proxy proxy;
 	struct treaty_at *at; /* NULL until a text must be judged */
 	struct treaty_tx *tx; /* of the last xid; bound while it is in scope */
-	struct treaty_tx *outside; /* for treaty_at.outside */
 	struct passed passed;
 	struct isolation isolation;
-	bool busy;     /* a text was routed since at_gate_idle() */
-	bool implicit; /* at_gate_implicit(), until the engine knows */
+	bool holds_tables; /* MySQL: a lenient session has run LOCK TABLES */
+	bool busy;         /* a text was routed since at_gate_idle() */
+	bool implicit;     /* at_gate_implicit(), until the engine knows */
 	/* The last ticket before the running statement. */
 	uint64_t routed_after;
 	atomic_uint_fast64_t cancelled_by; /* the highest ticket of a cancel */
@@ -66,11 +67,6 @@ int at_gate_new(struct treaty *t, const struct treaty_at_options *options,
 
 	if (!g)
 		return E_NOMEM;
-	g->outside = agent_tx_outside(t);
-	if (!g->outside) {
-		mem_free(&mem_heap, g);
-		return E_NOMEM;
-	}
 	g->t = t;
 	g->options = options;
 	g->session = *session;
@@ -91,7 +87,6 @@ void at_gate_free(struct at_gate *g)
 		return;
 	treaty_at_unwrap(g->at);
 	(void)treaty_release(g->tx);
-	(void)treaty_release(g->outside);
 	buf_fini(&g->message);
 	buf_fini(&g->read_check);
 	passed_fini(&g->passed);
@@ -279,10 +274,33 @@ static void catch_up(struct at_gate *g)
 	g->passed.effects = 0;
 }
 
+static bool starts_with(const struct at_gate *g, struct bytes sql,
+			const char *const *words)
+{
+	return glance_starts(glance_skip(g->session.dialect, sql), words);
+}
+
+static bool locks_tables(const struct at_gate *g, struct bytes sql)
+{
+	static const char *const lock[] = { "LOCK", NULL };
+
+	return g->session.dialect == DIALECT_MYSQL && starts_with(g, sql, lock);
+}
+
+static bool unlocks_tables(const struct at_gate *g, struct bytes sql)
+{
+	static const char *const unlocks[] = { "UNLOCK", "BEGIN", "START",
+					       NULL };
+
+	return starts_with(g, sql, unlocks);
+}
+
 static enum at_route pass_unjudged(struct at_gate *g, struct bytes sql)
 {
 	passed_text(&g->passed, sql);
+	g->holds_tables = g->holds_tables && !unlocks_tables(g, sql);
 	if (g->at) {
+		no_xid_follow(g->at, sql);
 		g->passed.effects |= BYPASS_RUNS;
 		activity_forget(g->at);
 		catch_up(g);
@@ -307,7 +325,28 @@ bool at_gate_judges(struct at_gate *g, struct at_gate_scope scope)
 	if (g->tx)
 		(void)treaty_unbind(g->t);
 	return scope.refuse_writes || scope.respect_locks ||
-	       engine_is_needed(g);
+	       (g->at && g->at->behind_barrier) || engine_is_needed(g);
+}
+
+/* For at_gate_scope.waits. No global transaction can write a table while LOCK TABLES holds it, and
+ * the engine's BEGIN would release that lock. So only LOCK TABLES itself waits. */
+static bool text_must_wait(const struct at_gate *g, struct at_gate_scope scope,
+			   struct bytes sql)
+{
+	if (!scope.waits)
+		return false;
+	if (locks_tables(g, sql))
+		return !scope.refuse_writes && !g->holds_tables &&
+		       glance_mentions(sql, BYTES("WRITE"));
+	return !g->holds_tables &&
+	       ((g->at && g->at->behind_barrier) ||
+		outside_writes_or_locks(g->session.dialect, sql));
+}
+
+bool at_gate_judges_text(struct at_gate *g, struct at_gate_scope scope,
+			 struct bytes sql)
+{
+	return at_gate_judges(g, scope) || text_must_wait(g, scope, sql);
 }
 
 static bool may_write(const struct sql_script *script, size_t i)
@@ -432,10 +471,9 @@ static int route_outside(struct at_gate *g, const struct sql_script *script,
 			 struct bytes sql, enum at_route *route)
 {
 	struct treaty_at *at = g->at;
-	bool checked = engine_is_needed(g), waits = false;
+	bool checked = engine_is_needed(g) || at->behind_barrier, waits = false;
 	int rc = OK;
 
-	at->outside = g->outside;
 	for (size_t i = 0; i < script->n_statements; i++)
 		g->passed.locked |=
 			script->statements[i].kind == SQL_LOCK_TABLES;
@@ -469,6 +507,45 @@ static int route_outside(struct at_gate *g, const struct sql_script *script,
 	return rc;
 }
 
+/* The engine gets a text only if it knows each statement. Any other waits once, and passes. */
+static int route_leniently(struct at_gate *g, const struct sql_script *script,
+			   struct bytes sql, enum at_route *route)
+{
+	struct treaty_at *at = g->at;
+	bool is_known = true, holds_tables = false;
+	int rc;
+
+	if (engine_is_needed(g) || at->behind_barrier ||
+	    db_state(at->db) == DB_FAILED)
+		return route_outside(g, script, sql, route);
+	/* For PostgreSQL, capture_choose() has asked already. */
+	rc = at->dialect == DIALECT_POSTGRES && !at->resource ? E_UNSUPPORTED
+							      : at_attach(at);
+	if (rc == E_UNSUPPORTED) { /* the proxy does not serve this database */
+		at_error_clear(at);
+		*route = pass_unjudged(g, sql);
+		return OK;
+	}
+	for (size_t i = 0; i < script->n_statements; i++) {
+		const struct sql_statement *st = &script->statements[i];
+		const struct bytes text = sql_text(script, st->span);
+
+		is_known &= st->verdict != SQL_REFUSE &&
+			    st->kind != SQL_LOCK_TABLES;
+		holds_tables = locks_tables(g, text) ||
+			       (holds_tables && !unlocks_tables(g, text));
+	}
+	if (rc == OK && is_known)
+		return route_outside(g, script, sql, route);
+	if (rc == OK)
+		rc = outside_await_database(at);
+	if (rc != OK)
+		return rc;
+	*route = pass_unjudged(g, sql);
+	g->holds_tables = holds_tables;
+	return OK;
+}
+
 /* The database guards its rows, so a text without an xid needs no check. */
 static int route_captured(struct at_gate *g, struct at_gate_scope scope,
 			  const struct sql_script *script, struct bytes sql,
@@ -489,6 +566,7 @@ static int choose_route(struct at_gate *g, struct at_gate_scope scope,
 {
 	struct treaty_at *at = g->at;
 	const struct sql_script *script;
+	const bool is_lenient = text_must_wait(g, scope, sql);
 	struct bytes utf8;
 	int rc = has_xid(scope) ? bind_xid(g, scope.xid) : OK;
 
@@ -513,16 +591,24 @@ static int choose_route(struct at_gate *g, struct at_gate_scope scope,
 		}
 	}
 	if (rc == OK)
-		rc = capture_choose(at, script, scope.respect_locks);
+		rc = capture_choose(at, script,
+				    scope.respect_locks || is_lenient);
 	if (rc != OK)
 		return rc;
 	*route = AT_ROUTE_ENGINE;
+	at->is_lenient = !scope.respect_locks;
+	if (!at->captured && (scope.respect_locks || is_lenient))
+		at->outside = at->nobody;
+	if (!has_xid(scope) && behind_barrier_is_insert(at, utf8))
+		return OK;
 	if (at->captured && no_xid_needs_mark(at, utf8))
 		return OK;
 	if (at->captured)
 		return route_captured(g, scope, script, sql, route);
 	if (scope.respect_locks)
 		return route_outside(g, script, sql, route);
+	if (is_lenient)
+		return route_leniently(g, script, sql, route);
 	if (has_xid(scope) && at_lets_pass(at, script)) {
 		*route = AT_ROUTE_PASS;
 		rc = trust_check_script(at, script);
@@ -551,7 +637,7 @@ enum at_route at_gate_route(struct at_gate *g, struct at_gate_scope scope,
 	if (!g->busy)
 		g->proxy.idle_us = clock_us();
 	g->busy = true;
-	if (!at_gate_judges(g, scope))
+	if (!at_gate_judges_text(g, scope, sql))
 		return pass_unjudged(g, sql);
 	g->routed_after = atomic_load(&last_cancel_ticket);
 	if (!g->at && wrap_session(g) != OK)
@@ -563,7 +649,7 @@ enum at_route at_gate_route(struct at_gate *g, struct at_gate_scope scope,
 	g->at->outside = NULL;
 	g->at->queues = scope.queues;
 	(void)snprintf(g->at->outside_of, sizeof g->at->outside_of, "%s",
-		       scope.respect_locks && scope.outside_of
+		       (scope.respect_locks || scope.waits) && scope.outside_of
 			       ? scope.outside_of
 			       : "");
 	arena_reset(&g->at->call_arena);
@@ -593,7 +679,7 @@ bool at_gate_passes(struct at_gate *g, struct at_gate_scope scope,
 	struct bytes utf8;
 	bool again, passes;
 
-	if (!at_gate_judges(g, scope))
+	if (!at_gate_judges_text(g, scope, sql))
 		return pass_unjudged(g, sql) == AT_ROUTE_PASS;
 	if (!at || at->stale || at->unsettled ||
 	    (g->passed.effects &
@@ -617,7 +703,8 @@ bool at_gate_passes(struct at_gate *g, struct at_gate_scope scope,
 			 at_lets_pass(at, script) && !note_read(g, script);
 	else if (passes)
 		passes = !engine_is_needed(g) && !may_write(script, 0) &&
-			 !(scope.respect_locks &&
+			 !at->behind_barrier &&
+			 !((scope.respect_locks || scope.waits) &&
 			   script->statements[0].kind == SQL_SELECT_LOCK) &&
 			 pass_unjudged(g, sql) == AT_ROUTE_PASS;
 	if (passes && has_xid(scope))
@@ -686,6 +773,7 @@ void at_gate_idle(struct at_gate *g)
 	if (!g->at)
 		return;
 	local_note_idle(g->at);
+	g->at->behind_barrier = false;
 	activity_forget(g->at);
 }
 
@@ -755,7 +843,9 @@ void at_gate_session_reset(struct at_gate *g)
 	g->passed.effects =
 		BYPASS_ALTERS | (g->passed.effects & BYPASS_PREPARES);
 	g->isolation.level = ISOLATION_SESSION;
+	g->holds_tables = false;
 	if (g->at) {
+		g->at->behind_barrier = false;
 		local_reset(g->at);
 		g->at->read_committed = false;
 	}

@@ -63,7 +63,10 @@ struct at_gate_scope {
 	bool refuse_writes; /* without an xid: the client had to set one */
 	bool unbound;       /* with that: its hook found no binding */
 	bool respect_locks; /* without either: see protect/outside.h */
-	/* With that: the transaction that waits for the statement; NULL or "": none. */
+	/* Without an xid and without that: a text waits for undecided rows only if its keywords say that
+	 * it writes or locks, or behind a barrier. The engine is lenient with it. */
+	bool waits;
+	/* With either: the transaction that waits for the statement; NULL or "": none. */
 	const char *outside_of;
 };
 
@@ -73,9 +76,12 @@ enum at_route {
 	AT_ROUTE_REFUSE, /* answer with at_gate_error() */
 };
 
+/* Whether the gate judges every text now. */
+bool at_gate_judges(struct at_gate *g, struct at_gate_scope scope);
 /* False: at_gate_route() is certain to say AT_ROUTE_PASS, without using the
  * session. True: first read all outstanding answers, so that db_state() is right. */
-bool at_gate_judges(struct at_gate *g, struct at_gate_scope scope);
+bool at_gate_judges_text(struct at_gate *g, struct at_gate_scope scope,
+			 struct bytes sql);
 
 /*
  * Call it once for each execution of a text. It may query the catalog, but runs

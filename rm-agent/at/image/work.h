@@ -41,6 +41,9 @@ struct work {
 	/* Set by an attempt that lookup/peek.h may have misled. It fails with E_AGAIN, and the
 	 * caller takes it back and makes one more. */
 	bool locks_gaps;
+	/* Outside a global transaction: how long read/wait_keys.h may wait with the write's row locks.
+	 * 0: as in a global one. */
+	uint32_t holding_ms;
 	bool uses_defaults; /* to find a plain INSERT's rows, so they must not change */
 	/* For mysql/tally.h. */
 	struct {

@@ -136,9 +136,8 @@ static int request_name(struct work *w, struct agent_conflict *c)
 
 	c->holder[0] = '\0';
 	if (w->tx == at->outside)
-		rc = at->link.lock_check(at->link.ctx, w->tx, branch.resource,
-					 branch.lock_keys, branch.n_lock_keys,
-					 0, 0, c);
+		rc = at_check_keys(at, w->tx, OWN_LOCKS_BLOCK, branch.lock_keys,
+				   branch.n_lock_keys, 0, 0, c);
 	else
 		rc = at->link.enlist(at->link.ctx, w->tx, &branch, &id, c);
 	if (rc == OK || kept_locks_are_needless(rc))

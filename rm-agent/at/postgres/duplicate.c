@@ -113,7 +113,10 @@ static bool may_duplicate_own_row(const struct work *w)
 	const struct sql_statement *st = w->st;
 	const struct record *r = &w->at->local.record;
 
-	for (size_t i = 0; i < r->n_items; i++)
+	/* Outside a global transaction, earlier writes have left no images. */
+	if (w->at->is_guarded && local_is_open(w->at))
+		return true;
+	for (size_t i = 0; !w->at->is_guarded && i < r->n_items; i++)
 		if (table_equal(r->items[i].after.table, w->target->table))
 			return true;
 	if (st->n_withs > 0 || w->at->local.waived || w->run->request.repeats)
@@ -142,8 +145,8 @@ static int check_rows_decided(struct work *w, const struct image *rows,
 	lock_keys_fini(&k);
 	if (rc != OK)
 		return at_no_memory(at);
-	rc = at->link.lock_check(at->link.ctx, w->tx, k.resource, k.keys, k.n,
-				 k.n, wait_ms, c);
+	rc = at_check_keys(at, w->tx, OWN_LOCKS_PASS, k.keys, k.n, k.n, wait_ms,
+			   c);
 	if (rc != OK)
 		return at_fail_conflict(at, rc, c);
 	return at_undo_is_older(c->undo_age_us, began_us) ? OK : E_AGAIN;
@@ -168,8 +171,8 @@ static int check_table_decided(struct work *w, uint64_t began_us,
 	lock_keys_fini(&k);
 	if (rc != OK)
 		return at_no_memory(at);
-	rc = at->link.lock_check(at->link.ctx, w->tx, k.resource,
-				 at->local.keys, 1, 1, at->opt.lock_wait_ms, c);
+	rc = at_check_keys(at, w->tx, OWN_LOCKS_PASS, at->local.keys, 1, 1,
+			   at->opt.lock_wait_ms, c);
 	if (rc != OK)
 		return at_fail_conflict(at, rc, c);
 	return at_undo_is_older(c->undo_age_us, began_us) ? OK : E_AGAIN;
@@ -182,9 +185,8 @@ static int await_all_holders(struct work *w, struct agent_conflict *c)
 
 	if (rc != OK)
 		return rc;
-	rc = at->link.lock_check(at->link.ctx, w->tx,
-				 bytes_of(at_resource_id(at->resource)),
-				 at->local.keys, 1, 0, at->opt.lock_wait_ms, c);
+	rc = at_check_keys(at, w->tx, OWN_LOCKS_PASS, at->local.keys, 1, 0,
+			   at->opt.lock_wait_ms, c);
 	return rc == OK ? OK : at_fail_conflict(at, rc, c);
 }
 
@@ -215,6 +217,6 @@ int duplicate_check(struct work *w, uint64_t began_us,
 		       ? rc
 		       : at_fail(at, rc,
 				 "the statement of %s has met a duplicate key in %.*s, whose row may have been rolled back since; the local transaction is rolled back, run it again",
-				 at->link.xid(w->tx),
+				 at_name_of(at, w->tx),
 				 SPAN(w->target->table->name));
 }

@@ -4,17 +4,17 @@
 #include "base/os/clock.h"
 #include "rm-agent/at/protect/protect.h"
 #include "rm-agent/at/read/lock_rows.h"
+#include "rm-agent/at/read/wait_keys.h"
 #include "rm-agent/at/session/home.h"
 #include "rm-agent/at/session/kept_locks.h"
 #include "rm-agent/at/session/wait.h"
 #include "rm-agent/at/text/glance.h"
+#include "rm-agent/at/text/intent.h"
 #include "rm-agent/at/write/selection.h"
 
 #define SAVEPOINT "treaty_outside"
 
-/* How long a statement waits with its row locks: if it can be repeated, and if not.
- * Without that wait, global transactions would always be first on a hot row. */
-#define HOLDING_MS      100
+/* OUTSIDE_HOLDING_MS for a statement that cannot be repeated. */
 #define LAST_HOLDING_MS 1000
 #define BACKOFF_MS      10
 
@@ -29,17 +29,32 @@ static bool is_set_statement(struct bytes text)
 			     statement);
 }
 
+bool outside_writes_or_locks(enum dialect dialect, struct bytes sql)
+{
+	if (intent_of(dialect, sql, INTENT_WRITES))
+		return true;
+	return dialect != DIALECT_SQLITE &&
+	       (glance_row_locks(sql) != ROW_LOCKS_NONE ||
+		(dialect == DIALECT_MYSQL &&
+		 glance_mentions(sql, BYTES("SHARE")) &&
+		 glance_mentions(sql, BYTES("LOCK")))) &&
+	       intent_of(dialect, sql, INTENT_READS);
+}
+
 int outside_classify(struct treaty_at *at, const struct sql_script *script,
 		     const struct sql_statement *st, enum outside_check *out)
 {
 	static const char *const lock[] = { "LOCK", NULL };
 	const bool mysql = at->dialect == DIALECT_MYSQL;
+	const enum outside_check unknown =
+		at->is_lenient ? OUTSIDE_BEFORE : OUTSIDE_DATABASE;
 	int rc;
 
 	*out = OUTSIDE_NONE;
 	switch (st->kind) {
 	case SQL_LOCK_TABLES:
-		if (mysql && glance_starts(sql_text(script, st->span), lock))
+		if (mysql && !at->is_lenient &&
+		    glance_starts(sql_text(script, st->span), lock))
 			return at_fail(
 				at, E_UNSUPPORTED,
 				"refused: a strict proxy runs each write in a transaction, which would release the locks of LOCK TABLES; use SELECT ... FOR UPDATE, or connect to the server directly");
@@ -57,13 +72,13 @@ int outside_classify(struct treaty_at *at, const struct sql_script *script,
 		else if (st->kind != SQL_SESSION ||
 			 (mysql &&
 			  is_set_statement(sql_text(script, st->span))))
-			*out = OUTSIDE_DATABASE;
+			*out = unknown;
 		return OK;
 	}
 	rc = trust_check_calls(at, st);
 	if (rc == E_UNSUPPORTED) {
 		at_error_clear(at);
-		*out = OUTSIDE_DATABASE;
+		*out = unknown;
 		return OK;
 	}
 	if (st->verdict == SQL_PROTECT)
@@ -76,7 +91,7 @@ int outside_classify(struct treaty_at *at, const struct sql_script *script,
 static struct at_wait wait_from_now(struct treaty_at *at)
 {
 	return (struct at_wait){ .at = at,
-				 .tx = at->outside,
+				 .tx = at->nobody,
 				 .began_ms = clock_ms() };
 }
 
@@ -94,7 +109,8 @@ static uint64_t wait_left_ms(const struct at_wait *wait, uint64_t max_ms)
  * use of a table. */
 static bool keeps_row_locks(const struct treaty_at *at)
 {
-	return local_is_open(at) && (at->local.wrote || at->outside_has_locks);
+	return local_is_open(at) && (at->local.wrote || at->outside_has_locks ||
+				     at->server->single_writer);
 }
 
 /* OK only if the keys in at->local.keys have been free. */
@@ -121,20 +137,23 @@ static int end_conflict(const struct at_wait *wait, int rc)
 {
 	struct treaty_at *at = wait->at;
 
-	if (local_is_open(at) && at->error.holder[0] && !wait->interrupted)
+	if (rc == E_AGAIN)
+		at->error.shown.code = rc = E_CONFLICT;
+	if (local_is_open(at) && (at->error.holder[0] || rc == E_CONFLICT) &&
+	    !wait->interrupted)
 		local_fail(at);
 	return rc;
 }
 
 static int check_database(struct treaty_at *at, struct agent_conflict *c)
 {
-	const struct bytes resource = bytes_of(at_resource_id(at->resource));
 	int rc = local_keep_whole_key(at);
 
 	if (rc != OK)
 		return rc;
-	rc = at->link.lock_check(at->link.ctx, at->outside, resource,
-				 at->local.keys, 1, 0, 0, c);
+	rc = at_check_keys(at, at->nobody,
+			   at->is_lenient ? OWN_LOCKS_PASS : OWN_LOCKS_BLOCK,
+			   at->local.keys, 1, 0, 0, c);
 	if (rc == E_VERSION)
 		return at_fail(
 			at, E_UNSUPPORTED,
@@ -188,7 +207,6 @@ static int keep_attempt(struct work *w)
 	int rc;
 
 	at_error_clear(at);
-	kept_locks_note_barrier(at);
 	local_drop_images(at);
 	if (local_is_open(at)) {
 		local_note_write(at);
@@ -309,15 +327,23 @@ static int try_known_rows(struct work *w, struct at_wait *wait, uint64_t max_ms,
 			  struct agent_conflict *c)
 {
 	int rc = await_subqueries(w, wait, max_ms, c);
+	const uint64_t began_us = clock_us();
 
-	if (rc == OK)
-		rc = protect_try_write(w);
-	if (rc == OK)
-		rc = await_subqueries(w, wait, max_ms, c);
+	if (rc != OK)
+		return rc;
+	w->holding_ms = (uint32_t)max_ms;
+	rc = protect_try_write(w);
+	if (rc != OK)
+		return c->holder[0] ? rc
+				    : protect_check_outside(w, rc, began_us,
+							    wait, c);
+	rc = await_subqueries(w, wait, max_ms, c);
 	if (rc != OK)
 		return rc;
 	rc = local_check(w->at, w->tx, c);
-	return rc != OK && c->holder[0] ? await_with_rows(wait, max_ms, c) : rc;
+	if (rc != OK && c->holder[0])
+		rc = await_with_rows(wait, max_ms, c);
+	return rc == OK ? protect_check_outside(w, rc, began_us, wait, c) : rc;
 }
 
 static int write_known_rows(const struct work *fresh)
@@ -339,7 +365,8 @@ static int write_known_rows(const struct work *fresh)
 			return rc;
 		w.locks_gaps = locks_gaps;
 		rc = try_known_rows(&w, &wait,
-				    last ? LAST_HOLDING_MS : HOLDING_MS, &c);
+				    last ? LAST_HOLDING_MS : OUTSIDE_HOLDING_MS,
+				    &c);
 		if (rc == OK)
 			return keep_attempt(&w);
 		/* A stale description has voided the attempt, and the server's error with it. */
@@ -362,7 +389,7 @@ static int write_known_rows(const struct work *fresh)
 		if (w.locks_gaps != locks_gaps)
 			locks_gaps = true;
 		else if (rc != E_AGAIN || retries++ >= at->opt.retries)
-			return rc;
+			return end_conflict(&wait, rc);
 	}
 }
 
@@ -375,7 +402,8 @@ static int lock_known_rows(const struct work *fresh)
 	int rc;
 
 	BACKEND_DO(at, note, at, NOTE_OUTSIDE);
-	rc = protect_read(&w);
+	rc = at->names_keys ? wait_keys_read(&w, protect_read)
+			    : protect_read(&w);
 	if ((rc == E_UNSUPPORTED || rc == E_LIMIT) && !w.run->result.native &&
 	    db_state(at->db) != DB_FAILED) {
 		const bool unknown_rows = outside_is_beyond_engine(at, rc);

@@ -2,16 +2,19 @@
 #define RM_AGENT_AT_PROTECT_OUTSIDE_H
 
 /*
- * Runs a strict proxy's statements outside global transactions, so that they commit
- * no change that a global rollback would run into.
+ * Runs a proxy's statements outside global transactions, so that they commit no change that a
+ * global rollback would run into, and give no answer that rests on an undecided row.
  *
  * Rules
  * -----
  *  - A write takes images like a branch, and so has the same lock keys. The keys are
  *    checked while the database locks the rows, and the images are dropped.
+ *  - The rows that a write or locking read has missed get the check of read/wait_keys.h.
  *  - If the engine cannot image a write, any row may be affected. The write then waits
  *    for every holder of a global lock in the database, before and after it runs.
  *  - A wait with row or table locks is short, and ends at once if the holder rolls back.
+ *  - libtreaty and a proxy that is not strict are lenient (treaty_at.is_lenient). They wrap and
+ *    refuse no statement that the parser does not know; it waits for those holders once, and runs.
  */
 
 #include "rm-agent/at/image/work.h"
@@ -28,7 +31,10 @@ enum outside_check {
 /* Whether a statement has failed with rc only because the engine cannot tell its rows. */
 bool outside_is_beyond_engine(const struct treaty_at *at, int rc);
 
-/* All others return the codes of at_run_statement(), and need treaty_at.outside. */
+/* Whether its keywords say that a text writes or locks rows. */
+bool outside_writes_or_locks(enum dialect dialect, struct bytes sql);
+
+/* All others return the codes of at_run_statement(). */
 
 MUST_CHECK int outside_classify(struct treaty_at *at,
 				const struct sql_script *script,
@@ -36,7 +42,7 @@ MUST_CHECK int outside_classify(struct treaty_at *at,
 				enum outside_check *out);
 /* Waits for the transactions that hold a global lock in the database now. */
 MUST_CHECK int outside_await_database(struct treaty_at *at);
-/* One statement, for OUTSIDE_ROWS and OUTSIDE_DATABASE. */
+/* One statement, for OUTSIDE_ROWS and OUTSIDE_DATABASE. It needs treaty_at.outside. */
 MUST_CHECK int outside_run(struct treaty_at *at, struct at_run *run,
 			   const struct sql_script *script,
 			   enum outside_check check);

@@ -22,6 +22,11 @@
  */
 
 #include "rm-agent/at/image/work.h"
+#include "rm-agent/at/session/wait.h"
+
+/* How long a write without an xid waits with its row locks, if it can be repeated. Without that
+ * wait, global transactions would always be first on a hot row. */
+#define OUTSIDE_HOLDING_MS 100
 
 /* Protect a write, in whatever local transaction there is. */
 MUST_CHECK int protect_write(struct work *w);
@@ -31,6 +36,13 @@ MUST_CHECK int protect_read(struct work *w);
 /* One attempt: runs the write and adds its images to the record. E_AGAIN: take it back
  * and repeat it. */
 MUST_CHECK int protect_try_write(struct work *w);
+
+/* A write without an xid has ended with `rc`. Checks the rows that it has met or missed, as for a
+ * write in a global transaction, and returns `rc` if they are decided. Otherwise the caller takes the
+ * write back, and may repeat it: after E_AGAIN, or once the holder in *c has gone. */
+MUST_CHECK int protect_check_outside(struct work *w, int rc, uint64_t began_us,
+				     struct at_wait *wait,
+				     struct agent_conflict *c);
 
 /* Whether a subquery of the write locks rows, other than with SKIP LOCKED. */
 bool protect_has_locking_subquery(const struct work *w);

@@ -15,7 +15,7 @@
  * Locking reads (see lock_rows.h), and outside a global transaction writes that
  * respect its locks. For a write: lock the rows, ask the coordinator whether
  * they are free, then run the statement. The keys of an INSERT are known when
- * it has run: ask then, and roll it back if one is held.
+ * it has run: ask then, and roll it back if one is held. Last, check the rows that it has missed.
  */
 
 /* One look at the rows: locks them in the database. */
@@ -323,6 +323,7 @@ int protect_read(struct work *w)
 		struct server_counts tally = { 0 };
 		bool ran, may_wait = true;
 		const size_t n_kept = at->local.n_kept;
+		const uint64_t began_us = clock_us();
 
 		if (rc == OK)
 			rc = step_in(at);
@@ -337,6 +338,10 @@ int protect_read(struct work *w)
 					: look_and_run(w, &c);
 		if (rc == OK)
 			rc = BACKEND(at, after_statement, w, &tally);
+		w->holding_ms =
+			at->server->single_writer ? 0 : OUTSIDE_HOLDING_MS;
+		if (!wait.reads && (rc == OK || !c.holder[0]))
+			rc = protect_check_outside(w, rc, began_us, &wait, &c);
 		if (rc == OK)
 			return step_out(w);
 		if (w->run->result.native && local_is_open(at))
@@ -353,10 +358,17 @@ int protect_read(struct work *w)
 		drop_result(w);
 		if (back != OK)
 			return back;
+		if (wait.interrupted) {
+			local_fail_on_server(at);
+			return rc;
+		}
 		if (rc == E_AGAIN && (!ran || clock_ms() < until_ms))
 			continue;
 		if (rc == E_AGAIN)
 			at->error.shown.code = rc = E_CONFLICT;
+		if (rc == E_CONFLICT && !c.holder[0] && ran && !wait.reads &&
+		    local_is_open(at))
+			local_fail(at);
 		if (!c.holder[0])
 			return rc;
 		if (!may_wait)

@@ -7,6 +7,7 @@
 #include "rm-agent/at/resource/id_counter.h"
 #include "rm-agent/at/session/home.h"
 #include "rm-agent/at/session/kept_locks.h"
+#include "rm-agent/at/session/wait.h"
 #include "sqlparse/traits.h"
 #include "undo/lock_keys.h"
 
@@ -94,8 +95,9 @@ static int collect_keys(struct work *w, const struct locked_table *t,
 				  err_name(rc));
 }
 
-static int request_lock_check(struct work *w, const struct bytes *keys,
-			      size_t n, bool shared, struct agent_conflict *c)
+static int request_lock_check(struct work *w, enum own_locks own,
+			      const struct bytes *keys, size_t n, bool shared,
+			      struct agent_conflict *c)
 {
 	struct treaty_at *at = w->at;
 	int rc;
@@ -103,9 +105,7 @@ static int request_lock_check(struct work *w, const struct bytes *keys,
 	c->holder[0] = '\0';
 	if (n == 0)
 		return OK;
-	rc = at->link.lock_check(at->link.ctx, w->tx,
-				 bytes_of(at_resource_id(at->resource)), keys,
-				 n, shared ? n : 0, 0, c);
+	rc = at_check_keys(at, w->tx, own, keys, n, shared ? n : 0, 0, c);
 	return rc == OK ? OK : at_fail_conflict(at, rc, c);
 }
 
@@ -122,7 +122,8 @@ static int find_held(struct work *w, const struct keys *k,
 		if (c->key_len && bytes_equal(k->keys[*at], key))
 			return OK;
 		if (!c->key_len)
-			rc = request_lock_check(w, &k->keys[*at], 1, k->shared,
+			rc = request_lock_check(w, OWN_LOCKS_BLOCK,
+						&k->keys[*at], 1, k->shared,
 						&one);
 		if (rc != OK)
 			return one.holder[0] ? OK : rc;
@@ -162,7 +163,8 @@ static int find_held_rows(struct work *w, const struct locked_table *t,
 	int rc = collect_keys(w, t, first, end, checked_kinds(w, t), &k);
 
 	while (rc == OK &&
-	       (rc = request_lock_check(w, k.keys, k.n, k.shared, &c)) != OK &&
+	       (rc = request_lock_check(w, OWN_LOCKS_BLOCK, k.keys, k.n,
+					k.shared, &c)) != OK &&
 	       c.holder[0]) {
 		const struct row *row;
 		size_t at;
@@ -209,7 +211,8 @@ static int check_rows(struct work *w, const struct locked_table *t,
 	int rc = collect_keys(w, t, 0, t->rows.n_rows, checked_kinds(w, t), &k);
 
 	if (rc == OK)
-		rc = request_lock_check(w, k.keys, k.n, k.shared, c);
+		rc = request_lock_check(w, OWN_LOCKS_PASS, k.keys, k.n,
+					k.shared, c);
 	if (rc == OK)
 		return keep_rows(w, t);
 	if (!c->holder[0])

@@ -10,6 +10,8 @@
 #include "sqlparse/traits.h"
 
 #define BUSY_TABLE_MS 10000
+/* With work.holding_ms: a wide scan that gave its rows back would meet new holders. */
+#define WIDE_HOLDING_MS 1000
 
 int treaty_at_wait_keys(struct treaty_at *at, bool on)
 {
@@ -27,13 +29,24 @@ int treaty_at_wait_keys(struct treaty_at *at, bool on)
 
 /* ---- which statements ---- */
 
-static bool keys_must_wait(const struct treaty_at *at,
-			   const struct treaty_tx *tx)
+/* The transaction that stands for the statement's in .opted_out; NULL if it never waits. */
+static const struct treaty_tx *waiter_of_text(const struct treaty_at *at,
+					      const struct treaty_tx *tx)
 {
-	const struct read_waits *state = &at->waits;
+	if (at->is_guarded)
+		return at->nobody;
+	return tx == at->nobody ? NULL : tx;
+}
 
-	return tx && !at->outside &&
-	       (!local_is_open(at) || state->opted_out != at->link.serial(tx));
+static bool keys_must_wait(const struct treaty_at *at,
+			   const struct treaty_tx *tx,
+			   const struct sql_statement *st)
+{
+	if (at->is_guarded && !at->behind_barrier)
+		return st->verdict == SQL_PROTECT;
+	tx = waiter_of_text(at, tx);
+	return tx && (!local_is_open(at) ||
+		      at->waits.opted_out != at->link.serial(tx));
 }
 
 /* SET @treaty_reads = 'undecided', or on PostgreSQL SET LOCAL treaty.reads = 'undecided'. Both are
@@ -66,7 +79,7 @@ static void note_opt_out(struct treaty_at *at, const struct treaty_tx *tx,
 /* Whether the coordinator has begun it. */
 static bool has_begun(const struct treaty_at *at, const struct treaty_tx *tx)
 {
-	return tx && at->link.xid(tx)[0];
+	return tx && tx != at->nobody && at->link.xid(tx)[0];
 }
 
 uint64_t wait_keys_begun_serial(const struct treaty_at *at)
@@ -95,7 +108,8 @@ void wait_keys_note(struct treaty_at *at, enum backend_note note)
 
 int wait_keys_admit(struct treaty_at *at, const struct sql_script *script)
 {
-	struct treaty_tx *tx = at->link.current(at->link.ctx);
+	const struct treaty_tx *tx =
+		waiter_of_text(at, at->link.current(at->link.ctx));
 	struct read_waits *state = &at->waits;
 	const struct sql_statement *first = script->statements;
 	int rc = OK;
@@ -113,11 +127,16 @@ int wait_keys_admit(struct treaty_at *at, const struct sql_script *script)
 	     rc == OK && !at->names_keys && i < script->n_statements; i++) {
 		const struct sql_statement *st = &first[i];
 
-		if (keys_must_wait(at, tx) && st->verdict != SQL_REFUSE &&
+		if (keys_must_wait(at, tx, st) && st->verdict != SQL_REFUSE &&
 		    (st->kind == SQL_READ ||
 		     (st->kind == SQL_SESSION && !st->prepared.text.len) ||
 		     (st->kind == SQL_SELECT_LOCK && !lock_rows_skips(st))))
 			rc = named_rows_detect(at, st, &at->names_keys);
+	}
+	/* The connection is in none of the proxy's databases. */
+	if (rc == E_UNSUPPORTED && at->is_guarded) {
+		at_error_clear(at);
+		return OK;
 	}
 	return rc;
 }
@@ -159,9 +178,8 @@ static int check_kept_keys(struct at_wait *wait, uint64_t max_ms,
 {
 	struct treaty_at *at = wait->at;
 	const struct local *l = &at->local;
-	const int rc = at->link.lock_check(
-		at->link.ctx, wait->tx, bytes_of(at_resource_id(at->resource)),
-		l->keys, l->n_keys, l->n_shared, max_ms, c);
+	const int rc = at_check_keys(at, wait->tx, OWN_LOCKS_PASS, l->keys,
+				     l->n_keys, l->n_shared, max_ms, c);
 
 	wait->has_ended = rc == E_STATE && !c->holder[0];
 	wait->undo_age_us = c->undo_age_us;
@@ -192,7 +210,7 @@ static int await_keys(struct at_wait *wait, struct key_wait *k,
 		return at_fail(
 			at, rc,
 			"with wait_keys, the statement of %s checks %zu keys, which exceeds a limit of treatyd, such as lock_keys_max; split its list, or raise that setting",
-			at->link.xid(wait->tx), l->n_keys);
+			at_name_of(at, wait->tx), l->n_keys);
 	if (rc != OK) {
 		const uint64_t max_ms =
 			c->holder[0] ? wait_left_ms(wait, k) : 0;
@@ -223,7 +241,7 @@ static int fail_undone(const struct work *w)
 	return at_fail(
 		w->at, E_AGAIN,
 		"the statement of %s may have seen a change that has since been rolled back, or the state between two branches of another transaction, or the coordinator has restarted; the local transaction is rolled back, run it again",
-		w->at->link.xid(w->tx));
+		at_name_of(w->at, w->tx));
 }
 
 /* Sets *is_stale if the transaction has a snapshot, and the last undo may have come after that. */
@@ -239,8 +257,8 @@ static int check_snapshot(struct work *w, const struct at_wait *wait,
 	*is_stale = false;
 	if ((!local_is_open(at) && !at->server->single_writer) ||
 	    (is_free && undo_precedes(wait, time_us,
-				      at->waits.snapshot_serial ==
-					      at->link.serial(w->tx))))
+				      w->tx && at->waits.snapshot_serial ==
+						       at->link.serial(w->tx))))
 		return OK;
 	return at->backend->keeps_snapshot(w, is_stale);
 }
@@ -261,7 +279,7 @@ int wait_keys_check_write(struct work *w, uint64_t began_us,
 	bool is_stale = false;
 	int rc;
 
-	if (!at->wait_keys || !keys_must_wait(at, w->tx))
+	if (!at->wait_keys || !keys_must_wait(at, w->tx, w->st))
 		return OK;
 	/* Changed rows are checked at the local commit. */
 	rc = at->backend->collect_reads(w, w->ran && !w->failed ? n_changed : 0,
@@ -279,6 +297,9 @@ int wait_keys_check_write(struct work *w, uint64_t began_us,
 	 * of a wide scan keep new holders out of it. */
 	k.may_wait = local_is_open(at) || check.is_wide;
 	k.has_scan = check.has_scan;
+	if (w->holding_ms)
+		k.until_ms = clock_ms() +
+			     (check.is_wide ? WIDE_HOLDING_MS : w->holding_ms);
 	rc = await_keys(&wait, &k, conflict);
 	/* Exclusive keys get no time of a rollback, and need none: the failed DELETE keeps its row
 	 * and the child in its way locked. */
@@ -286,10 +307,13 @@ int wait_keys_check_write(struct work *w, uint64_t began_us,
 		return rc;
 	if (check.is_hidden)
 		rc = check_snapshot(w, &wait, true, &is_stale);
-	return rc == OK && (is_stale ||
-			    !undo_precedes(&wait, began_us, had_begun))
-		       ? fail_undone(w)
-		       : rc;
+	if (rc != OK ||
+	    (!is_stale && undo_precedes(&wait, began_us, had_begun)))
+		return rc;
+	rc = fail_undone(w);
+	if (is_stale && local_is_open(at)) /* a repeat would see the same */
+		at->error.shown.code = rc = E_CONFLICT;
+	return rc;
 }
 
 /* One run of a read. */

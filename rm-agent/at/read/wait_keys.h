@@ -24,6 +24,9 @@
  *  - It is older. A slow answer only makes that test stricter.
  *  - It precedes the global transaction, and that precedes the snapshot. This test is exact,
  *    so a retry never fails for the rollback of its previous attempt.
+ *
+ * Without an xid, the same check covers a guarded statement (treaty_at.is_guarded) that writes or
+ * locks, and behind a barrier a plain read too. Only the first case applies there.
  */
 
 #include "rm-agent/at/image/work.h"

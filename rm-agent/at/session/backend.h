@@ -34,6 +34,7 @@ enum backend_note {
 	NOTE_COMMITTING,
 	NOTE_REWINDING, /* before the application's ROLLBACK TO or RELEASE */
 	NOTE_OUTSIDE,   /* before a statement of protect/outside.h */
+	NOTE_BARRIER, /* an unseen transaction has begun with one, at waits.snapshot_us */
 	NOTE_STATEMENT_ENDED,
 	NOTE_WAIVER_ENDS, /* before local.waived is cleared */
 	NOTE_IMAGES_DROPPED,

@@ -5,6 +5,7 @@
 #include "rm-agent/at/session/home.h"
 #include "rm-agent/at/session/kept_locks.h"
 #include "rm-agent/at/session/row_marks.h"
+#include "rm-agent/at/session/wait.h"
 #include "rm-agent/at/session/wrapped.h"
 #include "rm-agent/at/text/glance.h"
 
@@ -215,11 +216,10 @@ int local_register(struct treaty_at *at, struct treaty_tx *tx, uint64_t wait_ms,
 int local_check_keys(struct treaty_at *at, struct treaty_tx *tx,
 		     const struct lock_keys *k, struct agent_conflict *c)
 {
-	const struct bytes resource = bytes_of(at_resource_id(at->resource));
-	const int rc = k->n == 0 ? OK
-				 : at->link.lock_check(at->link.ctx, tx,
-						       resource, k->keys, k->n,
-						       k->n_shared, 0, c);
+	const int rc = k->n == 0
+			       ? OK
+			       : at_check_keys(at, tx, OWN_LOCKS_BLOCK, k->keys,
+					       k->n, k->n_shared, 0, c);
 
 	return rc == OK ? OK : fail_keys(at, rc, k, c);
 }

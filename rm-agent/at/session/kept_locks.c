@@ -3,8 +3,6 @@
 #include "rm-agent/at/session/wrapped.h"
 #include "rm-agent/unbound.h"
 
-#include <stdio.h>
-
 #define UPDATE_COLUMN "for update"
 
 bool kept_locks_apply(const struct treaty_at *at, const struct treaty_tx *tx)
@@ -156,33 +154,10 @@ bool kept_locks_only_block(struct treaty_at *at, struct treaty_tx *tx,
 
 const char *kept_locks_outside_of(const struct treaty_at *at)
 {
-	if (at->local.barrier_gid[0])
-		return at->local.barrier_gid;
-	return at->proxy || !at->link.handle
-		       ? at->outside_of
-		       : unbound_outside_of(at->link.handle);
-}
+	const char *enclosing = at->proxy || !at->link.handle
+					? at->outside_of
+					: unbound_outside_of(at->link.handle);
 
-static struct bytes column_value(const struct image *img, const char *name)
-{
-	for (size_t i = 0; i < img->table->n_columns; i++)
-		if (bytes_equal(img->table->columns[i].name, bytes_of(name)))
-			return img->rows[0].values[i].data;
-	return (struct bytes){ 0 };
-}
-
-void kept_locks_note_barrier(struct treaty_at *at)
-{
-	struct local *l = &at->local;
-	const struct image *row;
-
-	if (!l->images || l->record.n_items != 1 || !local_is_open(at))
-		return;
-	row = &l->record.items[0].after;
-	if (row->n_rows != 1 || column_value(row, "barrier_id").len == 0 ||
-	    !bytes_equal(column_value(row, "op"), BYTES("try")) ||
-	    column_value(row, "gid").len == 0)
-		return;
-	(void)snprintf(l->barrier_gid, sizeof l->barrier_gid, "%.*s",
-		       SPAN(column_value(row, "gid")));
+	return enclosing[0] || !at->behind_barrier ? enclosing
+						   : at->barrier_gid;
 }

@@ -50,10 +50,7 @@ bool kept_locks_only_block(struct treaty_at *at, struct treaty_tx *tx,
 			   const struct bytes *keys, size_t n, size_t n_shared);
 
 /* The global transaction that waits for the present statement, which runs outside it: in its
- * outside block or its TCC try. "" if none is known. */
+ * outside block, or else behind its barrier. "" if none is known. */
 const char *kept_locks_outside_of(const struct treaty_at *at);
-
-/* Call it after an outside write, with its images. It may have been a barrier's. */
-void kept_locks_note_barrier(struct treaty_at *at);
 
 #endif

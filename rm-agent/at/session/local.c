@@ -45,7 +45,6 @@ void local_note_end(struct treaty_at *at)
 	BACKEND_DO(at, note, at, NOTE_TRANSACTION_ENDED);
 	at->local.revocable = 0;
 	at->local.wrote = false;
-	at->local.barrier_gid[0] = '\0';
 }
 
 static int sync_idle(struct treaty_at *at)

@@ -87,8 +87,6 @@ struct local {
 	size_t n_kept, cap_kept;
 	struct key_labels
 		labels; /* of its lock keys; in the arena, and only with .images */
-	/* It is outside, and has written a barrier's row for this transaction. */
-	char barrier_gid[XID_LEN_MAX + 1];
 	struct savepoint *saves;
 	size_t n_saves, cap_saves;
 	/* Keys that a refused registration or lock check was about; in

@@ -69,7 +69,7 @@ static void prefer_scanned_row(const struct lock_set *set,
 
 /* The newest holder probably ends last. One that rolls back comes first, because the check fails. */
 struct scan_holder scan_find_holder(const struct core *c, const struct gtx *g,
-				    const struct request *rq)
+				    const struct request *rq, uint64_t excused)
 {
 	const struct lock_set *held = NULL;
 	struct scan_holder found = { 0 };
@@ -90,7 +90,8 @@ struct scan_holder scan_find_holder(const struct core *c, const struct gtx *g,
 
 			if (m->serial >= rq->scan.horizon || found.is_closing)
 				break;
-			if (m->set->party == &g->party ||
+			if ((g && m->set->party == &g->party) ||
+			    m->set->party->number == excused ||
 			    !lock_marks_meet(m, groups))
 				continue;
 			choose_key(m->set, &h);

@@ -33,8 +33,9 @@ struct scan_holder {
 };
 
 bool scan_is_requested(const struct request *rq);
+/* `g` may be NULL. The branches of the party with the number `excused` do not count. */
 struct scan_holder scan_find_holder(const struct core *c, const struct gtx *g,
-				    const struct request *rq);
+				    const struct request *rq, uint64_t excused);
 
 /* These report on a check of `g`. Without memory or room, a gate is left out. */
 void scan_note_wait(struct core *c, struct bytes scan);

@@ -237,6 +237,7 @@ live_script(proxy_dev ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>
 live_script(proxy_mysql ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_locks ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_wait_keys ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
+live_script(proxy_outside ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_deadlocks_my ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_roles_my ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(agents_tls ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>

@@ -112,7 +112,7 @@ BEGIN
   IF me = '' AND coalesce(nullif(current_setting('treaty.strict', true), '') <> 'off',
                           treaty_at.is_enforced()) THEN
     PERFORM treaty_at.require_context(TG_RELID);
-  END IF;
+  END IF;{undeclared}
   IF (CASE WHEN treaty_at.keeps_former_rows() AND me = '' AND TG_OP = 'UPDATE' AND unknown_locks IS NULL
              AND treaty_at.former_count() < 100 AND NOT {constraint_changed}
              AND {settings_fit} AND pg_column_size({old_row}) <= 8192
@@ -171,7 +171,8 @@ END$sql$;
   constrained name[];
   indexed name[];
   indexes name[];
-  native_rules text := '';
+  undeclared record := treaty_at.undeclared_checks(rel);
+  native_rules text := coalesce(undeclared.native, '');
   new_row_lock text := treaty_at.row_lock_sql(rel, 'NEW');
 BEGIN
   -- Everything is sorted, so that the same table always gets the same text.
@@ -215,6 +216,7 @@ BEGIN
     'constraint_changed', treaty_at.changed_sql(constrained),
     'unique_changed', treaty_at.changed_sql(indexed),
     'settings_fit', treaty_at.settings_fit_sql(rel),
+    'undeclared', undeclared.code,
     'apart', apart,
     'needs', needs,
     'deferred_needs', deferred_needs,

@@ -145,38 +145,6 @@ LANGUAGE sql STABLE AS $$
             AND NOT (SELECT rolsuper FROM pg_catalog.pg_roles WHERE rolname = current_user))
 $$;
 
--- The captured tables of well-known job queues.
---
--- SKIP LOCKED does not skip an undecided job, so its worker waits, and fails if the job is rolled
--- back.
-CREATE OR REPLACE FUNCTION treaty_at.job_queues() RETURNS TABLE (problem text, remedy text)
-LANGUAGE sql STABLE AS $$
-  SELECT format('%s belongs to the job queue %s, whose workers wait for a job that a global'
-                ' transaction inserts, and can exit if it rolls back',
-                min(c.oid::regclass::text), known.queue),
-         'enqueue by a transactional message; see docs/guides/messages.md'
-  FROM (VALUES ('Procrastinate', NULL, 'procrastinate_jobs'),
-               ('PgQueuer', NULL, 'pgqueuer'),
-               ('django-tasks', NULL, 'django_tasks_database_dbtaskresult'),
-               ('pg-boss', 'pgboss', 'job'),
-               ('graphile-worker', 'graphile_worker', '_private_jobs'),
-               ('graphile-worker', 'graphile_worker', 'jobs'),
-               ('River', NULL, 'river_job'),
-               ('JobRunr', NULL, 'jobrunr_jobs'),
-               ('Quartz', NULL, 'qrtz_triggers'),
-               ('Oban', NULL, 'oban_jobs'),
-               ('GoodJob', NULL, 'good_jobs'),
-               ('Solid Queue', NULL, 'solid_queue_jobs'),
-               ('Que', NULL, 'que_jobs'),
-               ('Delayed Job', NULL, 'delayed_jobs')) known (queue, schema_name, table_name)
-  JOIN pg_catalog.pg_class c ON c.relname = known.table_name
-  JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-    AND n.nspname = coalesce(known.schema_name, n.nspname)
-  WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't'
-    AND NOT treaty_at.is_listed('exclude', c.oid, '')
-  GROUP BY known.queue ORDER BY known.queue
-$$;
-
 -- At most one row, about the tables of TimescaleDB and Citus that are not excluded. TimescaleDB
 -- copies a table's triggers to each chunk with the owner's rights, and refuses to enable them there.
 -- Citus refuses triggers, or fires them on its shards.
@@ -289,15 +257,16 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET j
   UNION ALL
   SELECT false,
          format('the %s %s matches nothing',
-                CASE list WHEN 'exclude' THEN 'excluded name' ELSE 'version column' END,
+                CASE list WHEN 'exclude' THEN 'excluded name' WHEN 'safe_tables' THEN 'safe table'
+                          WHEN 'data_columns' THEN 'data column' ELSE 'version column' END,
                 entry),
          'check its spelling, unless the table comes later'
-  FROM unnest('{exclude,version_columns}'::text[]) list,
+  FROM unnest('{exclude,safe_tables,version_columns,data_columns}'::text[]) list,
        jsonb_array_elements_text(treaty_at.settings() -> list) entry
   WHERE NOT EXISTS (
     SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace,
-         LATERAL (SELECT '' WHERE list = 'exclude' UNION ALL SELECT '.' || attname FROM pg_attribute
-                  WHERE list <> 'exclude' AND attrelid = c.oid AND attnum > 0
+         LATERAL (SELECT '' WHERE list NOT LIKE '%columns' UNION ALL SELECT '.' || attname FROM pg_attribute
+                  WHERE list LIKE '%columns' AND attrelid = c.oid AND attnum > 0
                     AND entry LIKE '%' || attname
                     AND treaty_at.base_type(atttypid) = ANY ('{int2,int4,int8,numeric,timestamp,timestamptz}'::regtype[])
          ) s (suffix)
@@ -312,7 +281,6 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET j
   UNION ALL SELECT false, * FROM treaty_at.weak_waits()
   UNION ALL SELECT false, * FROM treaty_at.rollback_hazards()
   UNION ALL SELECT false, * FROM treaty_at.publication_hazards()
-  UNION ALL SELECT false, * FROM treaty_at.job_queues()
   UNION ALL SELECT false, * FROM treaty_at.pending_renames()
   UNION ALL
   SELECT false, format('%s tables still have the triggers of an earlier version, such as %s',

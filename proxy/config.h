@@ -52,7 +52,7 @@ struct proxy_config {
 	uint64_t undo_keep_ms;
 	bool create_undo_table;
 	const char *undo_columns;
-	const char *version_columns;
+	const char *version_columns, *data_columns, *safe_tables;
 	const char *triggers, *unprotected;
 	const char *trust_tables, *trust_functions;
 

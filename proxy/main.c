@@ -10,6 +10,7 @@
 #include "proxy/phase_two.h"
 #include "proxy/run/run.h"
 #include "proxy/signals.h"
+#include "proxy/undeclared.h"
 
 #include <errno.h>
 #include <signal.h>
@@ -38,7 +39,8 @@ static const char usage[] =
 	"  --wait-keys=no         without capture: let a read return an undecided row\n"
 	"  --agent                only run phase two, without listeners (treaty agent)\n"
 	"  -c, --config FILE      read settings from a file; options override it\n"
-	"  --check-config         validate the settings and exit\n"
+	"  --check-config         validate the settings, list the writes that need a\n"
+	"                         declaration, and exit\n"
 	"  --print-config         print all settings with their defaults and exit\n"
 	"  --version              print the version and exit\n"
 	"\n"
@@ -195,12 +197,18 @@ static int run_daemon(struct proxy *p, struct buf *why)
 static int check_config(struct proxy *p, struct buf *why)
 {
 	const struct proxy_config *c = p->config;
+	struct buf report, masked;
 
 	if (*c->metrics_listen && exporter_check(c->metrics_listen, why) != OK)
 		return EXIT_CONFIG;
 	if (proxy_open_agent(p, why) != OK)
 		return EXIT_CONFIG;
-	(void)puts("configuration is good");
+	buf_init(&report, &p->config->arena.as_mem);
+	buf_init(&masked, &p->config->arena.as_mem);
+	if (!c->is_agent)
+		undeclared_put_report(&report, p);
+	credential_put(&masked, buf_bytes(&report));
+	(void)printf("%sconfiguration is good\n", buf_text(&masked));
 	return EXIT_SUCCESS;
 }
 

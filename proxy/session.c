@@ -467,6 +467,8 @@ static void put_report(const struct session *s, struct buf *out)
 	if (served)
 		buf_printf(out, "detector_lacks=%s ",
 			   at_resource_detector_lacks(served, s->user));
+	if (*c->data_columns)
+		buf_printf(out, "data_columns=%s; ", c->data_columns);
 	buf_printf(out, "version_columns=%s;", c->version_columns);
 }
 

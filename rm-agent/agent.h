@@ -111,10 +111,11 @@ bool agent_coordinator(struct treaty *t, char *out);
 bool agent_joins_seata(const struct treaty *t);
 /* treaty_options.no_wait_reads */
 bool agent_no_wait_reads(const struct treaty *t);
-/* treaty_options.undo_columns, or NULL. It lives as long as handlers can run. */
-const char *agent_undo_columns(const struct treaty *t);
-/* The same for treaty_options.version_columns. */
-const char *agent_version_columns(const struct treaty *t);
+/* The options of these names; each may be NULL. They live as long as handlers can run. */
+struct agent_lists {
+	const char *undo_columns, *version_columns, *data_columns, *safe_tables;
+};
+struct agent_lists agent_lists(const struct treaty *t);
 /* How many rows it lets a branch lock; 0: not known. */
 uint64_t agent_lock_keys_max(struct treaty *t);
 /* By its word, services on Seata's client write this database, too: lock keys as in

@@ -235,6 +235,16 @@ static int open_transport(struct agent *a, const struct treaty_options *o)
 	return rc;
 }
 
+/* Lets an option that is not NULL point to a copy. */
+static int keep_list(const char **option, char **copy)
+{
+	if (!*option)
+		return OK;
+	*copy = mem_text(&mem_heap, bytes_of(*option));
+	*option = *copy;
+	return *copy ? OK : E_NOMEM;
+}
+
 static int open_agent(struct treaty *t, const struct treaty_options *options)
 {
 	struct agent *a = t->agent;
@@ -250,18 +260,15 @@ static int open_agent(struct treaty *t, const struct treaty_options *options)
 	list_init(&a->waiting);
 	buf_init(&a->beside_seata, &mem_heap);
 	rc = runner_init(&a->runner);
-	if (rc == OK && options->undo_columns) {
-		a->undo_columns =
-			mem_text(&mem_heap, bytes_of(options->undo_columns));
-		rc = a->undo_columns ? OK : E_NOMEM;
-	}
-	a->options.undo_columns = a->undo_columns;
-	if (rc == OK && options->version_columns) {
-		a->version_columns =
-			mem_text(&mem_heap, bytes_of(options->version_columns));
-		rc = a->version_columns ? OK : E_NOMEM;
-	}
-	a->options.version_columns = a->version_columns;
+	if (rc == OK)
+		rc = keep_list(&a->options.undo_columns, &a->undo_columns);
+	if (rc == OK)
+		rc = keep_list(&a->options.version_columns,
+			       &a->version_columns);
+	if (rc == OK)
+		rc = keep_list(&a->options.data_columns, &a->data_columns);
+	if (rc == OK)
+		rc = keep_list(&a->options.safe_tables, &a->safe_tables);
 	if (rc == OK && no_receipts) {
 		a->no_receipts = mem_text(&mem_heap, bytes_of(no_receipts));
 		rc = a->no_receipts ? OK : E_NOMEM;
@@ -309,6 +316,8 @@ static void free_agent(struct treaty *t)
 	key_close(a->key);
 	mem_free(&mem_heap, a->undo_columns);
 	mem_free(&mem_heap, a->version_columns);
+	mem_free(&mem_heap, a->data_columns);
+	mem_free(&mem_heap, a->safe_tables);
 	mem_free(&mem_heap, a->no_receipts);
 	mem_free(&mem_heap, a);
 	handle_lock(t);

@@ -50,6 +50,8 @@ struct agent {
 	struct treaty_options options; /* text of it is not kept */
 	char *undo_columns;            /* a copy of the option, or NULL */
 	char *version_columns;         /* likewise */
+	char *data_columns;            /* likewise */
+	char *safe_tables;             /* likewise */
 	char application[65];          /* likewise */
 	char *no_receipts;             /* TREATY_NO_RECEIPTS, or NULL */
 	bool threaded;

@@ -865,14 +865,13 @@ bool agent_joins_seata(const struct treaty *t)
 	return t && t->agent && t->agent->seata;
 }
 
-const char *agent_undo_columns(const struct treaty *t)
+struct agent_lists agent_lists(const struct treaty *t)
 {
-	return t && t->agent ? t->agent->undo_columns : NULL;
-}
+	const struct agent *a = t ? t->agent : NULL;
 
-const char *agent_version_columns(const struct treaty *t)
-{
-	return t && t->agent ? t->agent->version_columns : NULL;
+	return a ? (struct agent_lists){ a->undo_columns, a->version_columns,
+					 a->data_columns, a->safe_tables }
+		 : (struct agent_lists){ 0 };
 }
 
 uint64_t agent_lock_keys_max(struct treaty *t)

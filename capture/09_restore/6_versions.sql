@@ -22,6 +22,24 @@ BEGIN
              ELSE code ~* ($re$(;|\m(begin|then|else))\s*new[.]$re$ || is_target || $re$\s*:?=$re$ || clock) END;
 END $$;
 
+-- Whether a column is declared as data. That overrules a pattern such as *.version among the counters.
+CREATE OR REPLACE FUNCTION treaty_at.is_data(rel regclass, column_name name) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  IF treaty_at.settings() -> 'data_columns' <> '[]' THEN
+    RETURN treaty_at.is_listed('data_columns', rel, '.' || column_name);
+  END IF;
+  RETURN false;
+END $$;
+
+-- Whether a foreign key, a unique index or a partition's bounds have the column.
+CREATE OR REPLACE FUNCTION treaty_at.places_rows(a pg_attribute) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN EXISTS (SELECT FROM pg_constraint WHERE conrelid = a.attrelid AND contype = 'f' AND a.attnum = ANY (conkey))
+    OR EXISTS (SELECT FROM pg_index
+               WHERE indrelid = a.attrelid AND (indisunique OR indisexclusion) AND a.attnum = ANY (indkey))
+    OR strpos(concat(pg_get_partition_constraintdef(a.attrelid)), a.attname) > 0;
+END $$;
+
 -- A table's versions: the declared counters and times, the counters that frameworks name so, and the times that
 -- a trigger keeps. Only a declaration makes one of a column that identifies or places rows.
 CREATE OR REPLACE FUNCTION treaty_at.find_versions(rel regclass) RETURNS name[] LANGUAGE plpgsql STABLE AS $$
@@ -49,14 +67,12 @@ BEGIN
     RETURN '{}';
   END IF;
   RETURN ARRAY(
-    SELECT attname FROM pg_attribute
+    SELECT attname FROM pg_attribute a
     WHERE attrelid = rel AND attname = ANY (known || declared) AND attgenerated = '' AND attidentity <> 'a'
       AND treaty_at.base_type(atttypid) = ANY (numbers || times)
       AND attname <> ALL (nullif(treaty_at.key_columns(rel), '{}'))
-      AND (attname = ANY (declared) OR NOT (
-        EXISTS (SELECT FROM pg_constraint WHERE conrelid = rel AND contype = 'f' AND attnum = ANY (conkey))
-        OR EXISTS (SELECT FROM pg_index WHERE indrelid = rel AND (indisunique OR indisexclusion) AND attnum = ANY (indkey))
-        OR strpos(concat(pg_get_partition_constraintdef(rel)), attname) > 0)));
+      AND (attname = ANY (declared) OR NOT treaty_at.places_rows(a))
+      AND NOT treaty_at.is_data(rel, attname));
 END $$;
 
 -- find_versions(), which a session keeps until the next DDL in the setting treaty.versions: a JSON object with the

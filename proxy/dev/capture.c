@@ -122,6 +122,12 @@ static int find_undo_table(struct db *db, bool *found)
 	return rc;
 }
 
+bool dev_capture_has_declarations(const struct proxy_config *config)
+{
+	return *config->version_columns || *config->data_columns ||
+	       *config->safe_tables;
+}
+
 /* Whether the installation has the options of `treaty dev`, for this user. Such a user needs no
  * admin's rights. Older functions may ignore wait_reads for a user without a role setting. */
 static bool has_options(struct db *db, const struct capture_state *state,
@@ -131,7 +137,7 @@ static bool has_options(struct db *db, const struct capture_state *state,
 	struct arena arena;
 	bool waits;
 
-	if (state->mode != CAPTURE_ON || *config->version_columns)
+	if (state->mode != CAPTURE_ON || dev_capture_has_declarations(config))
 		return false;
 	if (!config->capture)
 		return true;
@@ -154,12 +160,16 @@ static int install_in(const struct dev_coordinator *c,
 		      struct buf *why)
 {
 	struct capture_state state = { .mode = CAPTURE_ABSENT };
-	const char *versions = c->config->version_columns;
+	const char *const lists[][2] = {
+		{ "--version-columns", c->config->version_columns },
+		{ "--data-columns", c->config->data_columns },
+		{ "--safe-tables", c->config->safe_tables },
+	};
 	struct buf dsn, argument, output;
 	struct db_error error = { 0 };
 	struct db *db = NULL;
-	const char *argv[7] = { "at", "install" };
-	size_t argc = 2;
+	const char *argv[12] = { "at", "install", "--accept-refusals" };
+	size_t argc = 3;
 	bool skip = false;
 	int rc = db_open(&db, &mem_heap, url->dsn, &error);
 
@@ -191,9 +201,11 @@ static int install_in(const struct dev_coordinator *c,
 	if (c->config->capture)
 		argv[argc++] = c->config->wait_reads ? "--wait-reads"
 						     : "--no-wait-reads";
-	if (*versions) {
-		argv[argc++] = "--version-columns";
-		argv[argc] = versions;
+	for (size_t i = 0; i < ARRAY_LEN(lists); i++) {
+		if (!*lists[i][1])
+			continue;
+		argv[argc++] = lists[i][0];
+		argv[argc++] = lists[i][1];
 	}
 	rc = dev_coordinator_call_libpq(c, argv, &output);
 	(void)unlinkat(c->lock, DSN_FILE, 0);

@@ -9,9 +9,12 @@
 #include "proxy/dev/coordinator.h"
 #include "rm-agent/db/db.h"
 
+/* Whether the settings have version_columns, data_columns or safe_tables. */
+bool dev_capture_has_declarations(const struct proxy_config *config);
+
 /* Runs `treaty at install` on each PostgreSQL database that lacks capture. `only_new`
  * skips those that may hold another coordinator's records. A database that has capture
- * gets the setting version_columns, also with --capture=no. Errors come with *why. */
+ * gets the declarations, also with --capture=no. Errors come with *why. */
 MUST_CHECK int dev_capture_install(const struct proxy *p,
 				   const struct dev_coordinator *c,
 				   bool only_new, struct buf *why);

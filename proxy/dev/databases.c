@@ -52,6 +52,9 @@ void dev_check_schemas(const struct proxy *p, bool *captured)
 		.trusted_tables = split_names(&c->arena, c->trust_tables),
 		.trusted_functions = split_names(&c->arena, c->trust_functions),
 		.undo_table = c->at.undo_table,
+		.safe_tables = c->safe_tables,
+		.version_columns = c->version_columns,
+		.data_columns = c->data_columns,
 	};
 
 	for (size_t i = 0; i < p->n_databases; i++) {
@@ -77,6 +80,12 @@ void dev_check_schemas(const struct proxy *p, bool *captured)
 		}
 		for (size_t t = 0; t < report.n_tables; t++)
 			warn_of_table(url->name, &report.tables[t]);
+		for (const struct check_undeclared *u = report.undeclared; u;
+		     u = u->next)
+			LOG_WARN("a write is refused until it is declared",
+				 LOG_S("database", url->name),
+				 LOG_B("reason", u->what),
+				 LOG_B("fix", u->remedy));
 		for (const struct check_privilege *m = report.missing; m;
 		     m = m->next)
 			LOG_WARN("a privilege is missing",

@@ -359,7 +359,7 @@ static int start_session(struct dev_session *s, struct buf *why)
 			 LOG_B("reason", buf_bytes(why)));
 	buf_clear(why);
 	/* The others only now: a database of another coordinator must stay as it is. */
-	rc = p->config->capture || *p->config->version_columns
+	rc = p->config->capture || dev_capture_has_declarations(p->config)
 		     ? dev_capture_install(p, c, false, why)
 		     : OK;
 	if (rc != OK)

@@ -1,6 +1,7 @@
 #include "rm-agent/db/catalog_build.h"
 #include "rm-agent/db/catalog_trigger.h"
 #include "rm-agent/db/encoding.h"
+#include "rm-agent/db/queue_words.h"
 #include "rm-agent/db/value_rule.h"
 
 #include <strings.h>
@@ -246,16 +247,33 @@ static bool is_constrained(const struct catalog_table *t, size_t column)
 	return table_is_key(t->table, column);
 }
 
-/* The name that frameworks give the counter of optimistic locking, in any spelling. */
-static bool names_counter(struct bytes name)
+/* Without regard to case and underscores. No spelling is longer than "lockversion". */
+static bool is_spelled(struct bytes name, const char *spelling)
 {
 	char word[sizeof "lockversion" + 1] = "";
 
 	for (size_t i = 0, n = 0; i < name.len && n + 1 < sizeof word; i++)
 		if (name.data[i] != '_')
 			word[n++] = (char)name.data[i];
-	return !strcasecmp(word, "lockversion") ||
-	       !strcasecmp(word, "rowversion") || !strcasecmp(word, "optlock");
+	return !strcasecmp(word, spelling);
+}
+
+/* The name that frameworks give the counter of optimistic locking. */
+static bool names_counter(struct bytes name)
+{
+	return is_spelled(name, "lockversion") ||
+	       is_spelled(name, "rowversion") || is_spelled(name, "optlock");
+}
+
+bool catalog_is_bare_version(const struct catalog_table *t, size_t column)
+{
+	const struct column *c = &t->table->columns[column];
+
+	return (is_spelled(c->name, "version") ||
+		is_spelled(c->name, "versionid")) &&
+	       (c->class == VALUE_INT || c->class == VALUE_NUMBER) &&
+	       t->table->n_key > 0 && !c->generated && !c->stamped &&
+	       !is_constrained(t, column);
 }
 
 /* The versions that need no declaration: such counters, and MySQL's ON UPDATE CURRENT_TIMESTAMP.
@@ -314,6 +332,9 @@ static int finish(struct build *b)
 	}
 	mark_versions(b);
 	rc = build_triggers(b);
+	b->out->queue_sign = b->shape_only ? NULL : queue_words_sign(b->table);
+	for (size_t c = 0; c < b->table->n_columns; c++)
+		b->out->has_bare_version |= catalog_is_bare_version(b->out, c);
 	for (size_t c = 0;
 	     rc == OK && b->out->keyless && c < b->table->n_columns; c++)
 		if (b->columns[c].overwritten ||

@@ -221,6 +221,8 @@ struct catalog_table {
 	/* It ends with the session, so that nobody else could undo a change of
 	 * it, nor need to. */
 	bool temporary;
+	const char *queue_sign; /* queue_words_sign() */
+	bool has_bare_version;  /* see catalog_is_bare_version() */
 	struct bytes why; /* every reason, "; " between; empty for CATALOG_OK */
 	/* One statement with one text value that changes when the table's
 	 * definition does. May ride in a pipeline with others. */
@@ -255,6 +257,9 @@ struct catalog_table {
 	 * gives its rest, and a checksum of the whole list. */
 	struct bytes head_sql, head_witness_sql, foreign_scan_sql;
 };
+
+/* Whether the column is named `version` or `version_id`, and may be a counter or data. */
+bool catalog_is_bare_version(const struct catalog_table *t, size_t column);
 
 /* PostgreSQL: a probe begins with this if a column was added after its snapshot. */
 #define CATALOG_PROBE_OUTDATED "!"

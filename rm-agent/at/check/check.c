@@ -2,6 +2,7 @@
 
 #include "base/bytes.h"
 #include "rm-agent/at/check/survey.h"
+#include "rm-agent/at/image/undeclared.h"
 #include "rm-agent/at/resource/id_counter.h"
 #include "rm-agent/at/resource/reach.h"
 #include "rm-agent/at/resource/resource.h"
@@ -220,6 +221,36 @@ static int judge_table(struct survey *s, struct surveyed *t,
 	return rc;
 }
 
+static int list_undeclared(struct survey *s, const struct catalog_table *t,
+			   const struct check_options *o)
+{
+	const struct declarations d = { o->safe_tables, o->version_columns,
+					o->data_columns };
+	struct check_undeclared **last = &s->report->undeclared;
+	const size_t n = t->table->n_columns;
+
+	/* Each column, and then the table. */
+	for (size_t c = t->has_bare_version ? 0 : n; c <= n; c++) {
+		struct buf why, remedy;
+
+		buf_init(&why, &s->arena->as_mem);
+		buf_init(&remedy, &s->arena->as_mem);
+		if (!(c < n ? undeclared_version(t, c, &d, &why, &remedy)
+			    : undeclared_queue(t, &d, &why, &remedy)))
+			continue;
+		while (*last)
+			last = &(*last)->next;
+		*last = arena_alloc(s->arena, sizeof **last);
+		if (!*last || buf_error(&why) != OK || buf_error(&remedy) != OK)
+			return E_NOMEM;
+		**last = (struct check_undeclared){ .is_queue = c == n,
+						    .what = buf_bytes(&why),
+						    .remedy = buf_bytes(
+							    &remedy) };
+	}
+	return OK;
+}
+
 /* ---- which tables ---- */
 
 static bool is_named(const struct catalog_name *t, const char *given)
@@ -289,6 +320,8 @@ static int judge_tables(struct survey *s, const struct check_options *o)
 		if (!is_wanted(o, &all[i]))
 			continue;
 		rc = survey_table(s, all[i].schema, all[i].name, &t);
+		if (rc == OK && privileges_allow_writes(t))
+			rc = list_undeclared(s, &t->cat, o);
 		if (rc == OK)
 			rc = judge_table(s, t,
 					 &report->tables[report->n_tables++]);

@@ -50,11 +50,20 @@ struct check_privilege {
 	struct bytes what, remedy;
 };
 
+/* A write that is refused until it is declared; see image/undeclared.h. */
+struct check_undeclared {
+	struct check_undeclared *next;
+	bool is_queue; /* and not a column */
+	struct bytes what, remedy;
+};
+
 /* Lists of names end with NULL, and may be NULL. A name is "name" or "schema.name". */
 struct check_options {
 	const char *const *tables; /* only these */
 	const char *const *trusted_tables, *const *trusted_functions;
 	const char *undo_table; /* as in treaty_at_options */
+	/* As in treaty_options. */
+	const char *safe_tables, *version_columns, *data_columns;
 };
 
 struct check_report {
@@ -63,6 +72,7 @@ struct check_report {
 	struct check_routine *routines;
 	size_t n_routines;
 	struct check_privilege *missing;
+	struct check_undeclared *undeclared;
 	/* Quoted names; the roles as of pg_grants_find_exposed(). Both may be empty. */
 	struct bytes undo_table, exposed_roles;
 	const char *

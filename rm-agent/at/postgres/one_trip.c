@@ -1,5 +1,6 @@
 #include "rm-agent/at/postgres/one_trip.h"
 
+#include "rm-agent/at/image/undeclared.h"
 #include "rm-agent/at/image/unproven.h"
 #include "rm-agent/at/postgres/audit.h"
 #include "rm-agent/at/postgres/one_trip_sql.h"
@@ -68,7 +69,7 @@ static bool table_fits(struct work *w)
 	c = &w->target->cat;
 	if (!w->target->checked || c->on_update != CATALOG_OK || c->sets ||
 	    c->temporary || c->keyless || c->row_security || c->n_derived > 0 ||
-	    unproven_may_refuse(w) ||
+	    unproven_may_refuse(w) || undeclared_checks_images(w) ||
 	    (c->partitioned && /* pg_partition_tree() */
 	     pg_of(at->db)->transport->version(pg_of(at->db)) < 120000) ||
 	    may_change(w, c->table->key, c->table->n_key))

@@ -96,8 +96,10 @@ struct at_link at_link_to(struct treaty *t)
 		.coordinator = coordinator,
 		.status = status,
 		.seata = agent_joins_seata(t),
-		.undo_columns = agent_undo_columns(t),
-		.version_columns = agent_version_columns(t),
+		.undo_columns = agent_lists(t).undo_columns,
+		.version_columns = agent_lists(t).version_columns,
+		.data_columns = agent_lists(t).data_columns,
+		.safe_tables = agent_lists(t).safe_tables,
 		.offer = offer,
 		.offered = offered,
 	};

@@ -61,8 +61,8 @@ struct at_link {
 	/* It is a cluster of Seata's: any of its servers may have given out an
 	 * xid, and services with Seata's client may write the same database. */
 	bool seata;
-	const char *undo_columns;    /* agent_undo_columns() */
-	const char *version_columns; /* agent_version_columns() */
+	/* agent_lists() */
+	const char *undo_columns, *version_columns, *data_columns, *safe_tables;
 	int (*offer)(void *ctx, struct bytes resource,
 		     const struct agent_handler *handler, void *handler_ctx);
 	void *(*offered)(void *ctx, struct bytes resource);

@@ -179,6 +179,9 @@ int undoing_advance_versions(struct undoing *u, size_t table)
 				       t->name, c->name);
 		struct version *v;
 
+		if (table_list_has(u->r->link.data_columns, t->schema, t->name,
+				   c->name))
+			continue;
 		/* A column that a trigger maintains goes on by itself. */
 		if (!(is_counter(c) || is_time(c)) || c->generated ||
 		    (c->stamped && !c->version) || table_is_key(t, i) ||

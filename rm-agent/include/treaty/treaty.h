@@ -211,6 +211,16 @@ struct treaty_options {
 	 * returns a value that is then rolled back. It turns treaty_at_wait_keys()
 	 * off for new connections. With Seata's server, wrapping needs it. */
 	bool no_wait_reads;
+
+	/* AT mode with the parser refuses a write that adds 1 to a column named
+	 * version or version_id, unless version_columns or this list has it.
+	 * A rollback restores these. The form is that of version_columns. */
+	const char *data_columns;
+
+	/* AT mode with the parser refuses an INSERT into an outbox or a job table,
+	 * unless this list has it: no reader acts on its rows before the decision.
+	 * The form is that of undo_columns. */
+	const char *safe_tables;
 };
 
 /* Fill in the defaults above. `size` is sizeof(struct treaty_options), so that

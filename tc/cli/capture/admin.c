@@ -71,9 +71,11 @@ int admin_open(struct admin *a, struct cli *c, const char *dsn,
 int admin_attempt(struct admin *a, const char *sql, unsigned lock_ms)
 {
 	char limits[100];
+	const char *detail;
 	PGresult *r;
 	int rc = db_begin(a->db);
 
+	a->detail = NULL;
 	(void)snprintf(
 		limits, sizeof limits,
 		"SET LOCAL lock_timeout = %u; SET LOCAL treaty.lock_wait = '%ums'",
@@ -83,6 +85,11 @@ int admin_attempt(struct admin *a, const char *sql, unsigned lock_ms)
 		if (PQresultStatus(r) != PGRES_COMMAND_OK &&
 		    PQresultStatus(r) != PGRES_TUPLES_OK)
 			rc = db_native_error(a->db, r, true);
+		/* A list does not fit into the error's message. */
+		detail = PQresultErrorField(r, PG_DIAG_MESSAGE_DETAIL);
+		if (detail && strcmp(db_error(a->db)->sqlstate, "55000") == 0)
+			a->detail =
+				arena_text(&a->cli->arena, bytes_of(detail));
 		PQclear(r);
 	}
 	if (rc == OK)
@@ -110,6 +117,12 @@ static int complain_of(struct admin *a, const char *what)
 		: e->class == DB_LOCK_TIMEOUT
 			? "; end the long transaction that uses it, or raise --wait, and run the command again"
 			: "");
+	for (const char *line = a->detail; line && *line;) {
+		const size_t len = strcspn(line, "\n");
+
+		complain("%.*s", (int)len, line);
+		line += len + (line[len] != '\0');
+	}
 	return was_busy(a) || strcmp(e->sqlstate, "55000") == 0 ? EXIT_REFUSED
 								: EXIT_FAILED;
 }

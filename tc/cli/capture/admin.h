@@ -12,7 +12,8 @@
 struct admin {
 	struct cli *cli;
 	struct db *db;
-	uint64_t wait_ms; /* for each table, and for undecided transactions */
+	uint64_t wait_ms;   /* for each table, and for undecided transactions */
+	const char *detail; /* of the last attempt's refusal, or NULL */
 	struct capture_state state; /* when the database was opened */
 };
 

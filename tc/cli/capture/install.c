@@ -38,7 +38,7 @@ static const char changed_promises[] =
 	"    back or takes over 10 s. So do TRUNCATE and DDL. Locks end in phase two.\n"
 	"    A write without an xid waits up to 2 min.\n"
 	"  - Without the extension, a function or trigger can wait for whole tables.\n"
-	"  - NOTIFY is sent at the local commit, and a rollback sends none.\n"
+	"  - A NOTIFY that you declare safe is sent at the local commit; a rollback sends none.\n"
 	"  - Trusted tables and functions are undone too, and DDL is always refused.\n"
 	"  - A rollback fires no trigger, but advances a time that one always sets; see also\n"
 	"    --version-columns. It undoes all of a transaction's branches here at once.\n"
@@ -57,8 +57,35 @@ static const char refuse_unsupported[] =
 	"  END IF;\n"
 	"END $$;\n";
 
+/* Version 6 is the first with these refusals. The services of an earlier installation are running. */
+static const char note_upgrade[] =
+	"DO $$\n"
+	"BEGIN\n"
+	"  IF pg_catalog.to_regprocedure('treaty_at.settings()') IS NOT NULL THEN\n"
+	"    PERFORM pg_catalog.set_config('treaty.adds_refusals',\n"
+	"      (pg_catalog.string_to_array(treaty_at.settings() ->> 'format', '.')::int[] < '{1,6}')::text, true);\n"
+	"  END IF;\n"
+	"END $$;\n\n";
+
+static const char refuse_unanswered[] =
+	"DO $$\n"
+	"DECLARE\n"
+	"  refusals text;\n"
+	"BEGIN\n"
+	"  IF pg_catalog.current_setting('treaty.adds_refusals', true) = 'true' THEN\n"
+	"    SELECT pg_catalog.string_agg(problem || '; ' || remedy, E'\\n') INTO refusals FROM treaty_at.undeclared();\n"
+	"  END IF;\n"
+	"  IF refusals IS NOT NULL THEN\n"
+	"    RAISE 'this upgrade would refuse the writes below; declare each, or give --accept-refusals for the rest'\n"
+	"      USING DETAIL = refusals, ERRCODE = '55000';\n"
+	"  END IF;\n"
+	"END $$;\n";
+
 struct install_options {
 	const char *const *grant, *const *exclude, *const *version_columns;
+	const char *const *data_columns, *const *safe_tables;
+	const char *const *safe_functions;
+	bool accept_refusals;
 	const char *const *service_roles;
 	const char *native_library; /* NULL without --native */
 	bool allow_publication, wait_reads, no_wait_reads, no_native;
@@ -112,10 +139,15 @@ static void put_list(struct buf *sql, const char *member,
 static void put_schema(struct buf *sql, const struct install_options *o)
 {
 	buf_put_text(sql, o->allow_publication ? "" : refuse_publication);
+	buf_put_text(sql, o->accept_refusals ? "" : note_upgrade);
 	buf_put(sql, (struct bytes){ script, sizeof script });
 	put_list(sql, "exclude", o->exclude);
 	buf_put_text(sql, refuse_unsupported);
 	put_list(sql, "version_columns", o->version_columns);
+	put_list(sql, "data_columns", o->data_columns);
+	put_list(sql, "safe_tables", o->safe_tables);
+	put_list(sql, "safe_functions", o->safe_functions);
+	buf_put_text(sql, o->accept_refusals ? "" : refuse_unanswered);
 	put_role_calls(sql, "require_login_role", o->service_roles);
 	for (const char *const *role = o->grant; role && *role; role++) {
 		buf_put_text(
@@ -304,8 +336,9 @@ static int install(struct admin *a, const struct install_options *o)
 static int install_on_mysql(struct admin *a, const struct install_options *o)
 {
 	if (o->service_roles && *o->service_roles && !o->grant && !o->exclude &&
-	    !o->version_columns && !o->allow_publication &&
-	    !o->native_library && !o->no_native)
+	    !o->version_columns && !o->data_columns && !o->safe_tables &&
+	    !o->safe_functions && !o->accept_refusals &&
+	    !o->allow_publication && !o->native_library && !o->no_native)
 		return service_role_install(a, o->service_roles);
 	complain(
 		"capture needs PostgreSQL; on MySQL and MariaDB, give --service-role LOGIN and no option of capture");
@@ -332,6 +365,7 @@ static int connect_and_install(struct cli *c, const char *dsn, const char *wait,
 int command_at_install(struct cli *c, int argc, char **argv)
 {
 	const char *grant = NULL, *exclude = NULL, *versions = NULL;
+	const char *data = NULL, *tables = NULL, *functions = NULL;
 	const char *roles = NULL, *wait = NULL;
 	struct install_options o = { .allow_publication = false };
 	bool print_sql = false, native = false;
@@ -340,6 +374,10 @@ int command_at_install(struct cli *c, int argc, char **argv)
 		{ "grant", 0, &grant, NULL },
 		{ "exclude", 0, &exclude, NULL },
 		{ "version-columns", 0, &versions, NULL },
+		{ "data-columns", 0, &data, NULL },
+		{ "safe-tables", 0, &tables, NULL },
+		{ "safe-functions", 0, &functions, NULL },
+		{ "accept-refusals", 0, NULL, &o.accept_refusals },
 		{ "allow-publication", 0, NULL, &o.allow_publication },
 		{ "wait-reads", 0, NULL, &o.wait_reads },
 		{ "no-wait-reads", 0, NULL, &o.no_wait_reads },
@@ -349,13 +387,16 @@ int command_at_install(struct cli *c, int argc, char **argv)
 		{ "wait", 0, &wait, NULL },
 		{ "sql", 0, NULL, &print_sql },
 	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .lists = "service-role grant exclude version-columns",
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_max = 1,
-			  .anonymous = true };
+	struct args a = {
+		.argc = argc,
+		.argv = argv,
+		.lists =
+			"service-role grant exclude version-columns data-columns safe-tables safe-functions",
+		.options = options,
+		.n_options = ARRAY_LEN(options),
+		.words_max = 1,
+		.anonymous = true
+	};
 	int rc;
 
 	if (!args_begin(c, "at install", &a, &rc))
@@ -363,7 +404,10 @@ int command_at_install(struct cli *c, int argc, char **argv)
 	if (!args_split(c, grant, &o.grant) ||
 	    !args_split(c, roles, &o.service_roles) ||
 	    !args_split(c, exclude, &o.exclude) ||
-	    !args_split(c, versions, &o.version_columns)) {
+	    !args_split(c, versions, &o.version_columns) ||
+	    !args_split(c, data, &o.data_columns) ||
+	    !args_split(c, tables, &o.safe_tables) ||
+	    !args_split(c, functions, &o.safe_functions)) {
 		complain("out of memory");
 		return EXIT_FAILED;
 	}

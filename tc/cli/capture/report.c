@@ -20,6 +20,8 @@ enum { XID, ROWS, IDLE_MS };
 #define NO_AGENT_VERSION 4
 /* The first that can use the extension. */
 #define NATIVE_VERSION 5
+/* The first with treaty_at.undeclared(). */
+#define UNDECLARED_VERSION 6
 
 /* The treatments that leave a table out on purpose. */
 static const struct omission {
@@ -80,6 +82,9 @@ int capture_report_read(struct capture_report *out, struct db *db,
 	if (rc == OK)
 		rc = capture_query(db, "SELECT * FROM treaty_at.holders()",
 				   NULL, arena, &r.holders);
+	if (rc == OK && r.state.version >= UNDECLARED_VERSION)
+		rc = capture_query(db, "SELECT * FROM treaty_at.undeclared()",
+				   NULL, arena, &r.undeclared);
 	if (rc == OK && r.state.version >= CAPTURE_VERSION_DRAIN)
 		rc = capture_query(db, CAPTURE_DRAINS, NULL, arena, &r.drains);
 	if (rc == OK && r.state.version >= NATIVE_VERSION)
@@ -324,6 +329,11 @@ void capture_report_print(struct cli *c, const struct capture_report *r,
 		print_problem(c, db_value(&r->problems, i, PROBLEM).data,
 			      db_value(&r->problems, i, REMEDY).data);
 	}
+	for (size_t i = 0; i < r->undeclared.n_rows; i++) {
+		buf_put_text(&c->out, "  refused: ");
+		print_problem(c, db_value(&r->undeclared, i, 0).data,
+			      db_value(&r->undeclared, i, 1).data);
+	}
 	for (size_t i = 0; i < r->upkeep.n_rows; i++) {
 		buf_put_text(&c->out, "  warning: ");
 		print_problem(c, db_value(&r->upkeep, i, UPKEEP_PROBLEM).data,
@@ -391,6 +401,18 @@ void capture_report_put_json(struct json *j, const struct capture_report *r)
 		json_end(j);
 	}
 	json_end(j);
+	if (r->undeclared.n_rows > 0) {
+		json_array(j, "undeclared");
+		for (size_t i = 0; i < r->undeclared.n_rows; i++) {
+			json_object(j, NULL);
+			json_text(j, "what",
+				  db_value(&r->undeclared, i, 0).data);
+			json_text(j, "remedy",
+				  db_value(&r->undeclared, i, 1).data);
+			json_end(j);
+		}
+		json_end(j);
+	}
 	if (r->drains.n_rows > 0)
 		put_drains(j, &r->drains);
 	json_array(j, "undecided");

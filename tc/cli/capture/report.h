@@ -27,7 +27,7 @@ struct capture_report {
 	bool has_agent; /* so a role needs no grant for direct connections */
 	bool in_use;
 	struct db_result tables, problems, holders; /* empty unless .in_use */
-	struct db_result drains;                    /* likewise */
+	struct db_result drains, undeclared;        /* likewise */
 	struct bytes native_library; /* empty while the extension is off */
 	bool is_native;              /* it serves this session */
 	struct db_result upkeep;     /* see capture_report_read_upkeep() */

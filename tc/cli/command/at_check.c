@@ -241,6 +241,24 @@ static void print_exposure(struct cli *c, const struct check_report *r)
 	buf_put_char(&c->out, '\n');
 }
 
+/* The doctor's findings have the columns, because it knows the proxy's declarations. */
+static void print_queues(struct cli *c, const struct check_report *r)
+{
+	bool has_heading = false;
+
+	for (const struct check_undeclared *u = r->undeclared; u; u = u->next) {
+		if (!u->is_queue)
+			continue;
+		if (!has_heading)
+			print_heading(
+				c,
+				BYTES("Inserts that are refused unless their table is declared safe"));
+		has_heading = true;
+		buf_put_text(&c->out, "  ");
+		print_problem(c, u->what, u->remedy);
+	}
+}
+
 static void print_text(struct cli *c, const struct check_report *r,
 		       const struct summary *s, enum dialect dialect,
 		       const struct doctor *setup)
@@ -258,6 +276,7 @@ static void print_text(struct cli *c, const struct check_report *r,
 	}
 	if (r->n_routines > 0)
 		print_routines(c, r, dialect);
+	print_queues(c, r);
 	if (r->exposed_roles.len > 0)
 		print_exposure(c, r);
 	if (r->missing)

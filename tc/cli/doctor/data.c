@@ -27,7 +27,7 @@
 	" AND contype IN ('p', 'u', 'f') AND a.attnum = ANY (conkey))"
 
 #define FIX_IF_COUNTERS                                                        \
-	"a rollback does not restore a declared column that was raised, so leave out any that is no counter; then "
+	"a rollback advances a counter, so give any column that is data to --data-columns instead; then "
 
 /* With more names than this, a finding gives *.COLUMN, which a shell and a setting can still take. */
 #define COUNTERS_LISTED_MAX 100
@@ -35,7 +35,8 @@
 static const char undeclared_in_capture[] = PG_COUNTERS
 	" AND NOT EXISTS (SELECT FROM unnest(ARRAY[c.relname::text, '*', n.nspname || '.' || c.relname, n.nspname || '.*']) name"
 	" WHERE treaty_at.settings() -> 'exclude' ? name"
-	" OR treaty_at.settings() -> 'version_columns' ? (name || '.' || a.attname))";
+	" OR treaty_at.settings() -> 'version_columns' ? (name || '.' || a.attname)"
+	" OR treaty_at.settings() -> 'data_columns' ? (name || '.' || a.attname))";
 
 static const char my_counters[] =
 	"SELECT table_schema, table_name, column_name FROM information_schema.columns"
@@ -72,6 +73,18 @@ static const char *declared_counters(struct exam *e)
 	}
 	list += strlen(key);
 	return doctor_format(e->doctor, "%.*s", (int)(end - list), list);
+}
+
+/* The proxy's data_columns. */
+static const char *declared_data(struct exam *e)
+{
+	static const char key[] = " data_columns=";
+	const char *list = strstr(e->proxy_report, key);
+
+	if (!list)
+		return "";
+	list += strlen(key);
+	return doctor_format(e->doctor, "%.*s", (int)strcspn(list, ";"), list);
 }
 
 /* The undeclared ones among these rows, which are sorted by column and table, as a list for
@@ -143,7 +156,10 @@ static void check_version_columns(struct exam *e)
 	if (!declared)
 		return;
 	/* Under capture, the query has left out the declared ones. */
-	missing = list_counters(e, &r, captured ? "" : declared);
+	missing = list_counters(e, &r,
+				captured ? ""
+					 : doctor_format(d, "%s,%s", declared,
+							 declared_data(e)));
 	if (!*missing && d->last != before)
 		return;
 	if (!*missing) {
@@ -156,7 +172,7 @@ static void check_version_columns(struct exam *e)
 	}
 	doctor_add(
 		d, DOCTOR_VERSION_COLUMNS, FOUND_WARNING,
-		"a rollback takes back what looks like a version counter, so optimistic locking can accept a stale write: %s",
+		"a global transaction cannot add 1 to these columns until each is declared as a version counter or as data: %s",
 		missing);
 	list = doctor_format(d, "%s%s%s", declared, *declared ? "," : "",
 			     missing);

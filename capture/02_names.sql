@@ -54,6 +54,14 @@ LANGUAGE sql IMMUTABLE AS $$ SELECT 7096 $$;
 CREATE OR REPLACE FUNCTION treaty_at.generator_lock() RETURNS int
 LANGUAGE sql IMMUTABLE AS $$ SELECT 7099 $$;
 
+-- Shared by each local transaction whose statements wait without an xid. The second key is the minute_of() its start.
+CREATE OR REPLACE FUNCTION treaty_at.outside_lock() RETURNS int
+LANGUAGE sql IMMUTABLE AS $$ SELECT 7100 $$;
+
+CREATE OR REPLACE FUNCTION treaty_at.minute_of(moment timestamptz) RETURNS int LANGUAGE sql STABLE AS $$
+  SELECT pg_catalog.floor(pg_catalog.date_part('epoch', moment) / 60)::int
+$$;
+
 -- Shared by each session that has joined. The second key is the low (0) or high (1) half of the
 -- xid's number. To the high half's first key, the session adds its client_kind().
 CREATE OR REPLACE FUNCTION treaty_at.number_lock(half int) RETURNS int
@@ -76,14 +84,38 @@ CREATE OR REPLACE FUNCTION treaty_at.current_xid() RETURNS text LANGUAGE sql STA
   SELECT coalesce(pg_catalog.current_setting('treaty.xid', true), '')
 $$;
 
+-- Whether the local transaction has no xid, and its statements wait all the same (14_outside.sql).
+CREATE OR REPLACE FUNCTION treaty_at.is_outside() RETURNS boolean LANGUAGE sql STABLE AS $$
+  SELECT treaty_at.current_xid() = ''
+     AND coalesce(pg_catalog.current_setting('treaty.outside', true), '') IN ('writes', 'reads')
+$$;
+
+-- Whether that includes its plain reads, as it does for a participant.
+CREATE OR REPLACE FUNCTION treaty_at.is_behind_barrier() RETURNS boolean LANGUAGE sql STABLE AS $$
+  SELECT treaty_at.current_xid() = '' AND pg_catalog.current_setting('treaty.outside', true) IS NOT DISTINCT FROM 'reads'
+$$;
+
+-- The global transaction for whose changes no read of this session waits, or ''.
+CREATE OR REPLACE FUNCTION treaty_at.own_xid() RETURNS text LANGUAGE sql STABLE AS $$
+  SELECT coalesce(nullif(pg_catalog.current_setting('treaty.xid', true), ''),
+                  pg_catalog.current_setting('treaty.outside_of', true), '')
+$$;
+
+-- Whether its locking reads leave kept locks (14_kept_locks.sql).
+CREATE OR REPLACE FUNCTION treaty_at.wants_kept_locks() RETURNS boolean LANGUAGE sql STABLE AS $$
+  SELECT pg_catalog.current_setting('treaty.keeps', true) IS NOT DISTINCT FROM 'on' AND treaty_at.current_xid() <> ''
+$$;
+
 CREATE OR REPLACE FUNCTION treaty_at.branch_state() RETURNS text LANGUAGE sql STABLE AS $$
   SELECT coalesce(pg_catalog.current_setting('treaty.branch', true), '')
 $$;
 
--- The session's treaty.reads, or else the value that its join has taken from waits_by_default().
+-- The session's treaty.reads, or else 'wait' for outside code, or the value that its join has taken from
+-- waits_by_default().
 -- The join leaves treaty.reads alone, so that a RESET of it returns to that value.
 CREATE OR REPLACE FUNCTION treaty_at.reads_setting() RETURNS text LANGUAGE sql STABLE AS $$
   SELECT coalesce(nullif(pg_catalog.current_setting('treaty.reads', true), ''),
+                  CASE WHEN treaty_at.is_outside() THEN 'wait' END,
                   pg_catalog.current_setting('treaty.default_reads', true), '')
 $$;
 

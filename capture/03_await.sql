@@ -136,7 +136,8 @@ END $$;
 -- dismisses all such waiters at once.
 --
 -- A job outside global transactions may have no retry. So its write by default outlasts the
--- holder's default timeout and an agent's restart, unless the holder is hung.
+-- holder's default timeout and an agent's restart, unless the holder is hung. It also outlasts a
+-- rollback that it does not block. A participant's call is repeated, and waits no longer than a block.
 CREATE OR REPLACE FUNCTION treaty_at.await_row(me text, holder text, rel regclass, need bigint)
 RETURNS void LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET jit = off AS $$
 DECLARE
@@ -146,14 +147,15 @@ DECLARE
   own_wait CONSTANT interval := '500ms'; -- a task that the holder does not wait for may still succeed
   queue_after CONSTANT interval := '100ms';
   started timestamptz := clock_timestamp();
-  is_job boolean := me = '' AND need IS NOT NULL; -- DDL needs no single lock
+  is_outside boolean := me = '' AND treaty_at.is_outside();
+  is_job boolean := me = '' AND need IS NOT NULL OR is_outside; -- DDL needs no single lock
   chosen_wait interval := nullif(current_setting('treaty.lock_wait', true), '');
   lock_wait interval := coalesce(chosen_wait, '10s');
   lock_timeout interval := nullif(current_setting('lock_timeout'), '0');
   -- Time in the queue for the row counts, or each waiter would add its own wait to the next one's.
   deadline timestamptz := greatest(statement_timestamp() + lock_wait,
                                    started + least(lock_wait, cycle_wait));
-  job_deadline timestamptz := CASE WHEN is_job AND chosen_wait IS NULL
+  job_deadline timestamptz := CASE WHEN is_job AND chosen_wait IS NULL AND NOT treaty_at.is_behind_barrier()
     THEN statement_timestamp() + interval '2min' END;
   queues boolean := me <> '' AND current_setting('treaty.queue', true) IS NOT DISTINCT FROM 'on';
   row_name text;
@@ -179,7 +181,7 @@ BEGIN
       PERFORM treaty_at.announce_row(need);
       PERFORM treaty_at.announce_wait(holder, rel);
       is_announced := true;
-      is_nowait := me <> '' AND treaty_at.has_nowait();
+      is_nowait := (me <> '' OR is_outside) AND treaty_at.has_nowait();
       queues := queues AND NOT treaty_at.may_be_caught(); -- a handler could hide the row's name
     END IF;
     IF row_name IS NULL AND me <> '' THEN
@@ -189,7 +191,7 @@ BEGIN
     may_be_cycle := clock_timestamp() > started + cycle_wait;
     reasons := treaty_at.reasons_to_give_way(holder, any_session => may_be_cycle);
     -- Its rollback may have finished since the loop's test.
-    IF reasons.holder_rolls_back AND (treaty_at.only_keeps(holder, rel, need)
+    IF reasons.holder_rolls_back AND (is_outside AND NOT reasons.blocks_holder OR treaty_at.only_keeps(holder, rel, need)
                                       OR NOT EXISTS (SELECT FROM treaty_at.change c WHERE c.xid = holder)) THEN
       reasons.holder_rolls_back := false;
     END IF;

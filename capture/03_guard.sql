@@ -126,10 +126,13 @@ DECLARE
   blocks_a_session boolean;
   detail text;
   hint text;
+  outside text := coalesce(current_setting('treaty.outside', true), '');
 BEGIN
   LOOP
     BEGIN
+      PERFORM set_config('treaty.outside', 'off', true); -- a migration may have written rows before
       PERFORM treaty_at.await('', holder, target);
+      PERFORM set_config('treaty.outside', outside, true);
       RETURN;
     EXCEPTION WHEN serialization_failure OR lock_not_available THEN
       timed_out := SQLSTATE = '55P03' OR clock_timestamp() > since + lock_wait;

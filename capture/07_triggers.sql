@@ -104,7 +104,9 @@ CREATE OR REPLACE FUNCTION treaty_at.ensure_trigger(rel regclass, trigger_name n
 RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
   IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = rel AND tgname = trigger_name
-                   AND tgfoid = routine AND tgenabled = 'A') THEN
+                   AND tgfoid = routine AND tgenabled = 'A'
+                   AND (level NOT LIKE '%treaty.outside%' -- version 5's condition lacks that
+                        OR pg_get_triggerdef(oid) LIKE '%treaty.outside%')) THEN
     EXECUTE format('CREATE OR REPLACE TRIGGER %I %s ON %s FOR EACH %s EXECUTE FUNCTION %s()',
                    trigger_name, events, rel, level, routine);
     EXECUTE format('ALTER TABLE ONLY %s ENABLE ALWAYS TRIGGER %I', rel, trigger_name);
@@ -223,7 +225,8 @@ SET quote_all_identifiers = off SET DateStyle = 'ISO, YMD' SET IntervalStyle = p
 SET TimeZone = UTC SET extra_float_digits = 3 SET standard_conforming_strings = on
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 DECLARE
-  in_global CONSTANT text := $sql$ WHEN (pg_catalog.current_setting('treaty.xid', true) <> '')$sql$;
+  if_waiting CONSTANT text := $sql$ WHEN (pg_catalog.current_setting('treaty.xid', true) <> ''
+    OR pg_catalog.current_setting('treaty.outside', true) IN ('writes', 'reads'))$sql$;
   is_partitioned boolean;
   forces_security boolean;
   owner regrole;
@@ -283,19 +286,19 @@ BEGIN
       'BEFORE TRUNCATE', 'STATEMENT', 'treaty_at.on_truncate');
     -- This one must follow the application's triggers, which may change the row.
     PERFORM treaty_at.ensure_trigger(rel, 'zz_treaty_insert',
-      'BEFORE INSERT', 'ROW' || in_global, to_regproc(routine || '_insert'));
+      'BEFORE INSERT', 'ROW' || if_waiting, to_regproc(routine || '_insert'));
     new := treaty_at.listed_facts((treaty_at.trigger_function(rel)).prosrc);
   END IF;
   IF treatment IN ('captured', 'partitioned') THEN
     PERFORM treaty_at.ensure_trigger(rel, 'treaty_inserted',
-      'AFTER INSERT', 'STATEMENT' || in_global, 'treaty_at.on_inserted');
+      'AFTER INSERT', 'STATEMENT' || if_waiting, 'treaty_at.on_inserted');
     IF treaty_at.has_own_triggers(rel, 4) THEN
       PERFORM treaty_at.ensure_trigger(rel, 'treaty_inserting',
-        'BEFORE INSERT', 'STATEMENT' || in_global, 'treaty_at.on_inserting');
+        'BEFORE INSERT', 'STATEMENT' || if_waiting, 'treaty_at.on_inserting');
     END IF;
     IF forces_security THEN
       PERFORM treaty_at.ensure_trigger(rel, 'treaty_upserted',
-        'AFTER UPDATE', 'STATEMENT' || in_global, 'treaty_at.on_inserted');
+        'AFTER UPDATE', 'STATEMENT' || if_waiting, 'treaty_at.on_inserted');
     END IF;
   END IF;
   -- Until the first rollback, holders_of_duplicates() would create this function at each call.

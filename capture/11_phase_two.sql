@@ -3,6 +3,8 @@
 
 -- Waits for a branch that is registered and has not committed yet.
 CREATE OR REPLACE FUNCTION treaty_at.await_branches(me text) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+  ignored text := set_config('treaty.outside', 'off', true); -- or the extension makes the undo wait for itself
 BEGIN
   IF NOT pg_try_advisory_xact_lock(treaty_at.seal_lock(), hashtext(me)) THEN
     PERFORM treaty_at.await_seal_lock(me, shared => false);

@@ -1,4 +1,4 @@
--- Makes a global transaction's INSERT wait for an undecided duplicate.
+-- Makes an INSERT wait for an undecided duplicate, in a global transaction or as 14_outside.sql has it.
 --
 -- A row that ON CONFLICT skips fires no AFTER trigger. So a BEFORE trigger waits for the duplicates
 -- that it can see, and leaves a note. The next row, or the end of the statement, reads that note.
@@ -204,7 +204,7 @@ BEGIN
   RETURN treaty_at.fill($sql$
     SELECT array_agg((
       SELECT c.xid FROM treaty_at.change c
-      WHERE c.lock = duplicate.lock AND c.xid <> current_setting('treaty.xid')
+      WHERE c.lock = duplicate.lock AND c.xid <> treaty_at.own_xid()
         AND (c.old_image IS NULL OR c.new_key IS NULL) AND NOT treaty_at.is_kept(c.old_key)
         AND (treaty_at.has_new_key(c.xid, c.rel, c.lock, duplicate.positions){has_freed}) LIMIT 1))
     FROM ({searches}) duplicate (lock, positions)$sql$,
@@ -220,7 +220,7 @@ DECLARE
   holder text;
 BEGIN
   FOREACH holder IN ARRAY array_remove(holders, NULL) LOOP
-    PERFORM treaty_at.await(current_setting('treaty.xid'), holder, rel);
+    PERFORM treaty_at.await(treaty_at.current_xid(), holder, rel);
   END LOOP;
   -- With an old snapshot, the server itself refuses to skip a row for a newer duplicate.
   RETURN holder IS NOT NULL AND NOT treaty_at.has_old_snapshot();
@@ -258,7 +258,7 @@ BEGIN
     PERFORM pg_advisory_xact_lock(treaty_at.new_value_lock(), (lock >> 32)::int);
     IF treaty_at.has_old_snapshot() THEN
       PERFORM treaty_at.note_conflict();
-      RAISE 'another global transaction was inserting the same value into %, and this snapshot cannot see its'
+      RAISE 'another transaction was inserting the same value into %, and this snapshot cannot see its'
         ' outcome; roll back and try again', rel USING ERRCODE = 'serialization_failure', HINT = treaty_at.retry_hint();
     END IF;
   END LOOP;
@@ -394,7 +394,7 @@ BEGIN
   changes := to_jsonb(ARRAY(
     SELECT jsonb_build_object('xid', c.xid, 'old_image', c.old_image, 'new_image', c.new_image)
     FROM treaty_at.changes_in(target) c
-    WHERE c.xid <> treaty_at.current_xid() AND c.new_image IS NOT NULL));
+    WHERE c.xid <> treaty_at.own_xid() AND c.new_image IS NOT NULL));
   has_rolled_back := treaty_at.rollback_count() <> rollbacks_before;
 END $$;
 
@@ -426,7 +426,7 @@ BEGIN
   had_duplicate := note[5] IS NULL;
   image := nullif(note[5], 'new');
   column_texts := note[6:];
-  me := treaty_at.current_xid();
+  me := treaty_at.own_xid();
   IF had_duplicate THEN
     RETURN true; -- the BEFORE trigger has waited for it
   END IF;
@@ -498,6 +498,7 @@ DECLARE
   ignored text := CASE WHEN treaty_at.has_routines() AND NOT treaty_at.is_hooked()
                        THEN treaty_at.note_insert(TG_RELID, has_run => true) END;
 BEGIN
+  ignored := CASE WHEN treaty_at.has_routines() AND treaty_at.is_outside() THEN treaty_at.settle_outside_insert() END;
   IF coalesce(current_setting(note, true), '') = '' THEN
     RETURN NULL;
   END IF;

@@ -195,8 +195,7 @@ DECLARE
   has_checked boolean := false;
   ignored text;
 BEGIN
-  IF me = '' OR treaty_at.branch_state() = 'sealed' OR current_setting('treaty.keeps', true) IS DISTINCT FROM 'on'
-     OR NOT treaty_at.is_on('treaty.keep_locks') THEN
+  IF NOT treaty_at.wants_kept_locks() OR treaty_at.branch_state() = 'sealed' OR NOT treaty_at.is_on('treaty.keep_locks') THEN
     RETURN false;
   END IF;
   FOR held IN
@@ -316,7 +315,7 @@ BEGIN
 END $$;
 
 -- Fails a write without an xid if the holder cannot end before it does. The client names the transaction
--- around an outside block in treaty.outside_of. A try has inserted its barrier's row.
+-- around an outside block or a participant in treaty.outside_of. A try has also inserted its barrier's row.
 CREATE OR REPLACE FUNCTION treaty_at.refuse_own_holder(holder text, target regclass, need bigint)
 RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -337,7 +336,7 @@ BEGIN
   END LOOP;
   IF is_own THEN
     RAISE 'refused: a row of % is locked by the global transaction % until its decision, which waits for'
-      ' this write, because it comes from that transaction''s own outside block or TCC try;'
+      ' this write, because it comes from that transaction''s own outside block or TCC try or cancel;'
       ' write the row inside the transaction or after it, or do not lock it', target, holder
       USING ERRCODE = 'feature_not_supported';
   END IF;

@@ -140,7 +140,7 @@ CREATE OR REPLACE FUNCTION treaty_at.holders_in(tables regclass[], key_share boo
 RETURNS TABLE (rel regclass, holder text, places tid[])
 LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET quote_all_identifiers = off AS $$
 DECLARE
-  me text := treaty_at.current_xid();
+  me text := treaty_at.own_xid();
   only_new_keys boolean := key_share AND NOT treaty_at.is_on('treaty.wait_for_unchanged_keys');
   key int[];
   routine regproc;
@@ -207,7 +207,7 @@ RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
   IF treaty_at.is_hooked() THEN
     RETURN;
-  ELSIF pg_catalog.current_setting('treaty.keeps', true) = 'on' THEN
+  ELSIF treaty_at.wants_kept_locks() THEN
     PERFORM treaty_at.keep_locked_rows(key_share);
   END IF;
   PERFORM treaty_at.await_locked_holders(key_share);

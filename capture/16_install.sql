@@ -203,7 +203,13 @@ BEGIN
     treaty_at.is_enforced, treaty_at.waits_by_default,
     treaty_at.reads_setting, treaty_at.keeps_former_rows,
     treaty_at.seal, treaty_at.seal_now, treaty_at.seal_wrapped, treaty_at.close_branch,
+    -- Statements without an xid.
+    treaty_at.enter_outside, treaty_at.is_outside, treaty_at.is_behind_barrier, treaty_at.own_xid,
+    treaty_at.current_xid,
+    treaty_at.outside_lock, treaty_at.minute_of, treaty_at.is_plain_outside_read, treaty_at.of_xid,
+    treaty_at.writing_routines, treaty_at.is_by_key, treaty_at.writes_by_key, treaty_at.await_rollback,
     -- Locking reads.
+    treaty_at.wants_kept_locks,
     treaty_at.wait, treaty_at.wait_for_locked_rows, treaty_at.wait_for_holder,
     treaty_at.locked_holders, treaty_at.has_locked, treaty_at.has_locked_any,
     treaty_at.may_be_locked, treaty_at.subxact_id, treaty_at.is_on, treaty_at.retry_hint,
@@ -243,6 +249,8 @@ BEGIN
     treaty_at.holders, treaty_at.coverage, treaty_at.problems, treaty_at.agent_problems,
     treaty_at.wide_tables, treaty_at.resource_id, treaty_at.login_setting, treaty_at.old_sessions,
     treaty_at.missing_detector_grant,
+    -- What needs a declaration. These only list or refuse it.
+    treaty_at.undeclared, treaty_at.refuse_notify, treaty_at.check_notify_for_hook,
     -- These compute a text from their argument.
     treaty_at.is_large, treaty_at.digest, treaty_at.abbreviate,
     -- Each of these reaches require_phase_two() before it does anything.

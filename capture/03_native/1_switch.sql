@@ -5,7 +5,8 @@
 --
 --   treaty_native.version  the version() for which the session's library was built
 --   treaty.native_error    why this session could not load it
---   treaty.hooked          the xid, if the hook serves the reads and row locks of this local transaction
+--   treaty.hooked          the xid, or without one 'outside', if the hook serves the reads and row locks of this
+--                          local transaction
 --   treaty.commit_check    'callback' if the library watches the COMMIT, and 'cursor' once join() has taken over
 
 -- The library's only entry point, which every release keeps. NULL means that it has left the action to
@@ -58,7 +59,7 @@ $$;
 
 CREATE OR REPLACE FUNCTION treaty_at.is_hooked() RETURNS boolean LANGUAGE sql STABLE AS $$
   SELECT coalesce(nullif(pg_catalog.current_setting('treaty.hooked', true), '')
-                  = pg_catalog.current_setting('treaty.xid', true), false)
+                  = coalesce(nullif(pg_catalog.current_setting('treaty.xid', true), ''), 'outside'), false)
 $$;
 
 -- Why the library would not serve a new session, or NULL if it would or is not wanted. This session may have

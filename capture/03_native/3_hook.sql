@@ -10,7 +10,8 @@
 -- With `is_shared`, a stable function may read other tables under the same snapshot.
 --
 -- Returns NULL if the statement may go on, 'probe' if a holder's wait needs the plan after all, and with
--- `may_repeat`, 'repeat' instead of the conflict for a snapshot between two branches.
+-- `may_repeat`, 'repeat' instead of the conflict for a snapshot between two branches. Outside code has
+-- no retry, so it also gets that after a rollback.
 CREATE OR REPLACE FUNCTION treaty_at.decide_for_hook(plan text, rel oid, holder text, need bigint,
                                                      has_run boolean, is_shared boolean, may_repeat boolean,
                                                      started timestamptz)
@@ -32,7 +33,12 @@ BEGIN
     END IF;
   END IF;
   ignored := pg_catalog.set_config('treaty.seen', seen::text, true);
-  IF holder IS NOT NULL THEN
+  IF may_repeat AND treaty_at.is_outside() AND NOT treaty_at.has_old_snapshot() AND EXISTS (
+       SELECT FROM pg_catalog.jsonb_array_elements(coalesce(
+         entry -> 'fitting', pg_catalog.jsonb_build_array(pg_catalog.jsonb_build_array(holder, rel, need)))) f
+       WHERE treaty_at.await_rollback(f ->> 0, (f ->> 1)::oid, (f ->> 2)::bigint)) THEN
+    verdict := 'repeat';
+  ELSIF holder IS NOT NULL THEN
     ignored := treaty_at.await_commit(holder, rel, need);
     verdict := CASE WHEN treaty_at.may_be_half_done(ARRAY[CASE WHEN is_shared THEN 0 ELSE rel END],
                                                     CASE WHEN NOT has_run THEN seen END)

@@ -150,7 +150,11 @@ BEGIN
     RETURN;
   END IF;
   PERFORM FROM treaty_at.next_purge WHERE taken > clock_timestamp() - treaty_at.former_rows_time();
-  IF NOT FOUND THEN
+  IF NOT FOUND AND NOT EXISTS ( -- a statement without an xid may be older than that snapshot
+       SELECT FROM treaty_at.next_purge p, pg_lock_status() l
+       WHERE l.locktype = 'advisory' AND l.objsubid = 2 AND l.classid = treaty_at.outside_lock()
+         AND l.objid <= treaty_at.minute_of(p.taken)::oid
+         AND l.database = (SELECT oid FROM pg_database WHERE datname = current_database())) THEN
     WITH due AS (DELETE FROM treaty_at.next_purge RETURNING seen)
     DELETE FROM treaty_at.former f USING due
     WHERE pg_visible_in_snapshot(f.writer, due.seen)

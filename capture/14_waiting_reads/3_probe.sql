@@ -249,13 +249,13 @@ BEGIN
            CASE WHEN (SELECT treaty_at.may_read_images(target)) THEN i.image END COLLATE "default"
     FROM unnest(keys) k, treaty_at.changes_of_key(k) c,
          LATERAL (VALUES (c.old_image), (c.new_image)) i (image)
-    WHERE c.rel = target AND c.xid <> treaty_at.current_xid() AND i.image IS NOT NULL;
+    WHERE c.rel = target AND c.xid <> treaty_at.own_xid() AND i.image IS NOT NULL;
   ELSE
     RETURN QUERY
     SELECT c.xid COLLATE "default", CASE WHEN (SELECT treaty_at.may_read_images(target)) THEN c.lock END,
            CASE WHEN (SELECT treaty_at.may_read_images(target)) THEN i.image END COLLATE "default"
     FROM treaty_at.changes_in(target) c, LATERAL (VALUES (c.old_image), (c.new_image)) i (image)
-    WHERE c.xid <> treaty_at.current_xid() AND i.image IS NOT NULL;
+    WHERE c.xid <> treaty_at.own_xid() AND i.image IS NOT NULL;
   END IF;
   IF current_setting('treaty.seen', true) <> '' THEN
     RETURN QUERY

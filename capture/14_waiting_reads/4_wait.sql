@@ -17,7 +17,10 @@ DECLARE
   wanted text := treaty_at.reads_setting();
   obstacle text;
 BEGIN
-  IF wanted IN ('', 'undecided') OR treaty_at.current_xid() = '' THEN
+  IF treaty_at.current_xid() = '' THEN
+    RETURN wanted = 'wait' AND treaty_at.is_outside() AND treaty_at.keeps_former_rows() AND NOT pg_is_in_recovery()
+      AND NOT treaty_at.bypasses();
+  ELSIF wanted IN ('', 'undecided') THEN
     RETURN false;
   END IF;
   obstacle := CASE
@@ -64,19 +67,26 @@ SET jit = off AS $$
 BEGIN
   RETURN ARRAY(
     SELECT t FROM unnest(tables) t
-    WHERE EXISTS (SELECT FROM treaty_at.changes_in(t) c WHERE c.xid <> treaty_at.current_xid() OFFSET 0)
+    WHERE EXISTS (SELECT FROM treaty_at.changes_in(t) c WHERE c.xid <> treaty_at.own_xid() OFFSET 0)
        OR EXISTS (SELECT FROM treaty_at.former_since_seen(t) f WHERE f.holder IS NOT NULL));
 END $$;
 
--- Waits for a holder that a probe has found, and fails if the statement may see or have seen a
--- change that is undone.
-CREATE OR REPLACE FUNCTION treaty_at.await_commit(holder text, rel regclass, need bigint)
+-- Waits for a holder that a probe has found. Returns whether it has rolled back since treaty.seen.
+CREATE OR REPLACE FUNCTION treaty_at.await_rollback(holder text, rel regclass, need bigint)
 RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 BEGIN
   PERFORM treaty_at.await_row(treaty_at.current_xid(), holder, rel, need);
-  IF treaty_at.has_old_snapshot()
-     OR holder IN (SELECT f.holder FROM treaty_at.former_since_seen(rel) f) THEN
+  RETURN holder <> treaty_at.own_xid()
+    AND EXISTS (SELECT FROM treaty_at.former_since_seen(rel) f WHERE f.holder = await_rollback.holder);
+END $$;
+
+-- The same, but it fails if the statement may see or have seen a change that is undone.
+CREATE OR REPLACE FUNCTION treaty_at.await_commit(holder text, rel regclass, need bigint)
+RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+  IF treaty_at.await_rollback(holder, rel, need) OR treaty_at.has_old_snapshot() THEN
     PERFORM treaty_at.note_conflict();
     RAISE 'a row of % was changed by the global transaction %, %; roll back and try again',
       rel, holder, CASE WHEN treaty_at.has_old_snapshot()
@@ -181,11 +191,13 @@ BEGIN
     THEN treaty_at.refuse_half_done(treaty_at.half_done(entry, until)) END END;
 END $$;
 
--- Fails a statement whose snapshot is from `started`, if the former rows since then may be gone.
+-- Fails a statement whose snapshot is from `started`, if the former rows since then may be gone. Outside
+-- code has no timeout, so purge_former() keeps them for it.
 CREATE OR REPLACE FUNCTION treaty_at.check_read_time(started timestamptz) RETURNS boolean
 LANGUAGE plpgsql AS $$
 BEGIN
-  IF pg_catalog.clock_timestamp() - treaty_at.former_rows_time() > started AND treaty_at.reads_wait() THEN
+  IF pg_catalog.clock_timestamp() - treaty_at.former_rows_time() > started AND NOT treaty_at.is_outside()
+     AND treaty_at.reads_wait() THEN
     RAISE 'the statement has run for over %, so a change that it saw may be undone and forgotten;'
       ' split it, or run it after SET LOCAL treaty.reads = ''undecided''',
       treaty_at.former_rows_time() USING ERRCODE = 'serialization_failure';
@@ -216,6 +228,22 @@ BEGIN
   RETURN true;
 END $$;
 
+-- Whether a statement with this plan can run again without a trace of its first run.
+CREATE OR REPLACE FUNCTION treaty_at.has_no_effect(plan jsonb) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+BEGIN
+  RETURN NOT plan @? 'strict $.** ? (@."Node Type" == "ModifyTable" || @."Node Type" == "LockRows")'
+    AND NOT EXISTS (SELECT FROM treaty_at.names_in(treaty_at.calls_in_plan(plan), treaty_at.call_pattern()) n
+                    JOIN pg_proc ON proname = n.name WHERE provolatile = 'v');
+END $$;
+
+-- Whether a statement with this plan must not wait, because it neither has an xid nor writes or locks.
+CREATE OR REPLACE FUNCTION treaty_at.is_plain_outside_read(plan text) RETURNS boolean LANGUAGE sql STABLE AS $$
+  SELECT CASE WHEN treaty_at.current_xid() = '' AND NOT treaty_at.is_behind_barrier() AND plan NOT LIKE '[{"Call"%'
+                   AND pg_catalog.strpos(plan, '"ModifyTable"') = 0
+              THEN treaty_at.has_no_effect(plan::jsonb) ELSE false END
+$$;
+
 -- Waits for the present holders, so that the statement neither fails on their values nor needs a
 -- repeat. A batch calls it once for each statement. `plan` is NULL if the client cannot get one.
 CREATE OR REPLACE FUNCTION treaty_at.before_read(plan text) RETURNS boolean LANGUAGE plpgsql AS $$
@@ -230,9 +258,11 @@ BEGIN
     RETURN treaty_at.await_failed_plan(plan::jsonb);
   ELSIF treaty_at.is_hooked() THEN
     RETURN treaty_at.reads_wait(); -- after true, an older client compiles the text, which saves its EXPLAIN
-  ELSIF pg_catalog.current_setting('treaty.keeps', true) = 'on' THEN
+  ELSIF treaty_at.wants_kept_locks() THEN
     PERFORM treaty_at.note_locking(CASE WHEN may_lock AND plan IS NOT NULL
       THEN pg_catalog.jsonb_build_object('plan', plan::jsonb) END, may_lock);
+  ELSIF treaty_at.is_plain_outside_read(plan) THEN -- as of an EXECUTE, whose client cannot know
+    RETURN false;
   END IF;
   entry := CASE WHEN treaty_at.reads_wait() THEN treaty_at.entry_of(plan::jsonb) END;
   IF entry ->> 'tables' <> '{}' THEN
@@ -277,15 +307,6 @@ BEGIN
   ignored := pg_catalog.set_config('treaty.plans', '', true)
           || pg_catalog.set_config('treaty.seen', '', true);
   ignored := CASE WHEN treaty_at.has_routines() THEN treaty_at.renew_since() END;
-END $$;
-
--- Whether a statement with this plan can run again without a trace of its first run.
-CREATE OR REPLACE FUNCTION treaty_at.has_no_effect(plan jsonb) RETURNS boolean
-LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
-BEGIN
-  RETURN NOT plan @? 'strict $.** ? (@."Node Type" == "ModifyTable" || @."Node Type" == "LockRows")'
-    AND NOT EXISTS (SELECT FROM treaty_at.names_in(treaty_at.calls_in_plan(plan), treaty_at.call_pattern()) n
-                    JOIN pg_proc ON proname = n.name WHERE provolatile = 'v');
 END $$;
 
 -- Gives a rollback that is under way a second to end, unless this session is in its way.
@@ -356,7 +377,7 @@ DECLARE
   c record;
 BEGIN
   FOR c IN SELECT xid, rel FROM unnest(keys) k, treaty_at.changes_of_key(k)
-           WHERE old_key = k AND new_key IS DISTINCT FROM k AND xid <> treaty_at.current_xid()
+           WHERE old_key = k AND new_key IS DISTINCT FROM k AND xid <> treaty_at.own_xid()
   LOOP
     IF c.rel = target OR coalesce(pg_partition_root(c.rel), c.rel)
                          IN (SELECT confrelid FROM pg_constraint WHERE conrelid = target) THEN

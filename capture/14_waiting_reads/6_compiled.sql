@@ -77,7 +77,7 @@ BEGIN
                 OR treaty_at.contested(treaty_at.tables_to_await(probe -> 'uses')) = '{}';
     ignored := CASE WHEN is_clear THEN treaty_at.note_uses(probe -> 'uses', seen::text) END;
   END IF;
-  IF is_clear AND pg_catalog.current_setting('treaty.keeps', true) = 'on' THEN
+  IF is_clear AND treaty_at.wants_kept_locks() THEN
     ignored := treaty_at.note_locking(probe - 'query' || pg_catalog.jsonb_build_object('texts', texts::text),
                                       probe -> 'searches' IS DISTINCT FROM '[]') IS NULL;
   END IF;

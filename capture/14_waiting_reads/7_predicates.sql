@@ -38,7 +38,7 @@ CREATE OR REPLACE FUNCTION treaty_at.shows_rival(need bigint) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off SET jit = off AS $$
 BEGIN
-  RETURN EXISTS (SELECT FROM treaty_at.change WHERE lock = need AND xid <> treaty_at.current_xid());
+  RETURN EXISTS (SELECT FROM treaty_at.change WHERE lock = need AND xid <> treaty_at.own_xid());
 END $$;
 
 -- The same with a new snapshot.

@@ -83,9 +83,20 @@ BEGIN
       AND strpos(lower(code), lower(btrim(regexp_replace(word, '^[^.]*[.]', ''), '"')) COLLATE "default") > 0);
 END $$;
 
--- The languages with the oids 12 and 13 are internal and c.
+-- Whether a routine in C may run queries, which no source shows. These extensions' read no table of the
+-- application, apart from those of query_runner_pattern().
+CREATE OR REPLACE FUNCTION treaty_at.may_query_in_c(p pg_proc) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN NOT 'pg_catalog.internal'::regtype = ANY (p.proargtypes::oid[] || p.prorettype)
+    AND coalesce(p.probin, '') !~ ('(^|/)(amcheck|autoinc|btree_gi[a-z_]+|citext|dblink|hstore|insert_username|[a-z_]+_fdw|ltree|moddatetime'
+      '|pageinspect|pg_(buffercache|cron|prewarm|repack|stat_[a-z_]+|trgm|uuidv7|visibility)|pgaudit|pgcrypto|pgstattuple'
+      '|postgis[a-z_]*|tablefunc|timescaledb|unaccent|uuid-ossp|vector)(-[^/]*|[.]so)?$');
+END $$;
+
+-- The languages with the oids 12 and 13 are internal and c. Unknown code in C counts as dynamic SQL.
 CREATE OR REPLACE FUNCTION treaty_at.has_source(p pg_proc) RETURNS boolean LANGUAGE sql STABLE AS $$
-  SELECT treaty_at.is_user_object(p.oid) AND p.prolang NOT IN (12, 13) AND p.pronamespace <> 'treaty_at'::regnamespace
+  SELECT treaty_at.is_user_object(p.oid) AND p.prolang <> 12 AND p.pronamespace <> 'treaty_at'::regnamespace
+     AND CASE WHEN p.prolang = 13 THEN p.provolatile <> 'i' AND treaty_at.may_query_in_c(p) ELSE true END
 $$;
 
 CREATE OR REPLACE FUNCTION treaty_at.without_strings(source text) RETURNS text LANGUAGE sql IMMUTABLE AS $$

@@ -127,7 +127,7 @@ BEGIN
     SELECT jsonb_agg(DISTINCT jsonb_build_array(h.holder, s.rel::oid, NULL)) INTO fitting
     FROM treaty_at.key_sources(written, has_changed) s, LATERAL (
       SELECT c.xid FROM treaty_at.changes_in(s.rel) c
-      WHERE c.xid <> treaty_at.current_xid()
+      WHERE c.xid <> treaty_at.own_xid()
         AND CASE WHEN s.is_removed THEN treaty_at.adds_key(c.new_image, c.old_image, s.positions)
                  ELSE treaty_at.adds_key(c.old_image, c.new_image, s.positions) END
         AND (NOT s.is_awaited OR EXISTS (SELECT FROM treaty_at.branch b

@@ -259,6 +259,10 @@ CREATE OR REPLACE FUNCTION treaty_at.add_to_error(name text, value text) RETURNS
     (pg_catalog.current_setting('treaty.error')::jsonb || pg_catalog.jsonb_build_object(name, value))::text, true)
 $$;
 
+CREATE OR REPLACE FUNCTION treaty_at.of_xid() RETURNS text LANGUAGE sql STABLE AS $$
+  SELECT coalesce(' of ' || nullif(treaty_at.current_xid(), ''), '')
+$$;
+
 -- `error` is a JSON object with the error's `state`, `schema`, `table`, `constraint`, `detail` and `context`, with the
 -- `statement`, and with `age_ms`, the time since the client has sent that. With its `message`, fail_again() repeats it.
 CREATE OR REPLACE FUNCTION treaty_at.after_error(error text) RETURNS void LANGUAGE plpgsql AS $$
@@ -284,8 +288,8 @@ BEGIN
   EXCEPTION
     WHEN transaction_rollback OR object_not_in_prerequisite_state OR invalid_transaction_state THEN RAISE;
     WHEN OTHERS THEN -- with its own class, this would let the statement's error stand
-      RAISE 'a statement of % has failed with %, and it is unknown whether an undecided row has caused that, because'
-        ' the check has failed too: %; roll back', pg_catalog.current_setting('treaty.xid'), fields ->> 'state', SQLERRM
+      RAISE 'a statement% has failed with %, and it is unknown whether an undecided row has caused that, because'
+        ' the check has failed too: %; roll back', treaty_at.of_xid(), fields ->> 'state', SQLERRM
         USING ERRCODE = 'object_not_in_prerequisite_state';
   END;
 END $$;
@@ -325,6 +329,5 @@ BEGIN
   ELSIF e ->> 'message' IS NOT NULL THEN
     RAISE USING ERRCODE = e ->> 'state', MESSAGE = e ->> 'message';
   END IF;
-  RAISE 'the previous error of % stands, so its local transaction stays aborted',
-    pg_catalog.current_setting('treaty.xid', true);
+  RAISE 'the previous error% stands, so its local transaction stays aborted', treaty_at.of_xid();
 END $$;

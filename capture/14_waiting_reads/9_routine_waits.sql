@@ -137,7 +137,7 @@ DECLARE
   key int[] := treaty_at.positions_of(target, treaty_at.key_columns(target));
 BEGIN
   RETURN EXISTS (SELECT FROM treaty_at.changes_in(target) c
-                 WHERE c.xid <> treaty_at.current_xid() AND treaty_at.adds_key(c.new_image, c.old_image, key))
+                 WHERE c.xid <> treaty_at.own_xid() AND treaty_at.adds_key(c.new_image, c.old_image, key))
       OR EXISTS (SELECT FROM treaty_at.former_since_seen(target) f
                  WHERE f.holder IS NOT NULL AND treaty_at.branch_in(f.holder) IS NULL);
 END $$;
@@ -152,7 +152,7 @@ DECLARE
   until pg_snapshot := pg_current_snapshot();
   own_seen text := coalesce(current_setting('treaty.seen', true), '');
   waits boolean := treaty_at.reads_wait();
-  keeps boolean := current_setting('treaty.keeps', true) = 'on' AND treaty_at.is_on('treaty.keep_locks');
+  keeps boolean := treaty_at.wants_kept_locks() AND treaty_at.is_on('treaty.keep_locks');
   locked oid[] := treaty_at.used_tables(uses, 'locks', 'notes');
   read oid[] := treaty_at.used_tables(uses, 'reads');
   rel oid;
@@ -202,6 +202,21 @@ BEGIN
   RETURN true;
 END $$;
 
+-- No seal follows an INSERT without an xid, so its trigger settles the uses. If the statement is not the client's
+-- own, they stay for after_read().
+CREATE OR REPLACE FUNCTION treaty_at.settle_outside_insert() RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+  uses text := coalesce(current_setting('treaty.uses', true), '');
+  ignored text := CASE WHEN uses <> '' THEN treaty_at.settle_routines(is_last => false) END;
+BEGIN
+  IF uses <> '' AND (pg_trigger_depth() > 1 OR treaty_at.without_strings(current_query()) !~* $re$^\s*(insert|copy)\M$re$) THEN
+    ignored := set_config('treaty.uses', uses, true);
+  ELSIF uses <> '' THEN
+    ignored := treaty_at.renew_since();
+  END IF;
+  RETURN true;
+END $$;
+
 -- Whether a routine's handler may catch a conflict that is raised now.
 CREATE OR REPLACE FUNCTION treaty_at.may_be_caught() RETURNS boolean LANGUAGE plpgsql SET jit = off AS $$
 DECLARE
@@ -218,8 +233,8 @@ END $$;
 -- handler's subtransaction.
 CREATE OR REPLACE FUNCTION treaty_at.note_conflict() RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-  IF treaty_at.current_xid() <> '' AND NOT current_setting('transaction_read_only')::boolean
-     AND NOT treaty_at.has_nowait() AND treaty_at.may_be_caught() THEN
+  IF (treaty_at.current_xid() <> '' OR treaty_at.is_behind_barrier())
+     AND NOT current_setting('transaction_read_only')::boolean AND NOT treaty_at.has_nowait() AND treaty_at.may_be_caught() THEN
     PERFORM setval('treaty_at.caught', (EXTRACT(epoch FROM now()) * 1e6)::bigint);
   END IF;
 END $$;
@@ -229,7 +244,7 @@ LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
   IF currval('treaty_at.caught') = (EXTRACT(epoch FROM now()) * 1e6)::bigint THEN
     RAISE 'a function has caught a lock conflict of %, so one of its statements has not run;'
-      ' roll back and try again', current_setting('treaty.xid')
+      ' roll back and try again', treaty_at.own_xid()
       USING ERRCODE = 'serialization_failure', HINT = treaty_at.retry_hint();
   END IF;
   RETURN true;

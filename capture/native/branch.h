@@ -15,6 +15,7 @@ enum {
 	JOIN_LOCK = 7090,
 	SEAL_LOCK = 7092,
 	RENAME_LOCK = 7096,
+	OUTSIDE_LOCK = 7100,
 	NUMBER_LOCK = 7110,
 	NEW_VALUE_LOCK = 7117,
 };
@@ -24,6 +25,9 @@ void branch_init(void);
 /* Both start the hook if they can, whatever they return. */
 bool branch_enter(const char *xid);
 bool branch_join(const char *xid);
+
+/* The rest of enter_outside(), once treaty.outside is set. True if it has started the hook. */
+bool branch_enter_outside(void);
 
 /* Whether the table treaty_at.renaming may have a row. */
 bool branch_may_meet_rename(Snapshot snapshot);

@@ -1,14 +1,17 @@
 #include "capture/native/hook.h"
 
 #include "capture/native/advisory.h"
+#include "capture/native/branch.h"
 #include "capture/native/caught.h"
 #include "capture/native/locks.h"
 #include "capture/native/reads.h"
 #include "capture/native/triggers.h"
 
+#include <access/parallel.h>
 #include <access/transam.h>
 #include <catalog/namespace.h>
 #include <nodes/nodeFuncs.h>
+#include <parser/parsetree.h>
 #include <tcop/utility.h>
 
 /* Then the statement gets the conflict. */
@@ -25,9 +28,14 @@ static int depth;
 /* The statement that starts at this depth is a DECLARE's, or -1. */
 static int declaring_depth = -1;
 
+/* The depth inside the outermost running statement that writes or locks, or 0. */
+static int writing_depth;
+
 static void return_to(int outer_depth, bool is_failing)
 {
 	depth = outer_depth;
+	if (depth < writing_depth)
+		writing_depth = 0;
 	if (depth > 0)
 		return;
 	caught_await(is_failing);
@@ -39,6 +47,9 @@ static bool reads_wait(void)
 {
 	const char *reads = setting_reads();
 
+	if (!*setting_value("treaty.xid"))
+		return !strcmp(reads, "wait") &&
+		       session_facts()->keeps_former_rows;
 	if (!*reads || !strcmp(reads, "undecided"))
 		return false;
 	if (strcmp(reads, "wait") != 0 || !session_facts()->keeps_former_rows)
@@ -60,6 +71,58 @@ static bool is_internal(const QueryDesc *desc, int flags)
 		list_member_oid(
 			desc->plannedstmt->relationOids,
 			get_relname_relid("change", session_facts()->schema)));
+}
+
+/* A cursor's end has no snapshot for session_facts(). */
+static bool is_applications(const PlannedStmt *plan, Index entry)
+{
+	Oid rel = rt_fetch(entry, plan->rtable)->relid;
+
+	return rel >= FirstNormalObjectId &&
+	       get_rel_namespace(rel) != get_namespace_oid("treaty_at", true);
+}
+
+/* Whether it writes or locks rows of the application's tables. */
+static bool writes_or_locks(const PlannedStmt *plan)
+{
+	for (int i = 0; i < list_length(plan->resultRelations); i++)
+		if (is_applications(plan,
+				    list_nth_int(plan->resultRelations, i)))
+			return true;
+	for (int i = 0; i < list_length(plan->rowMarks); i++) {
+		const PlanRowMark *mark = list_nth(plan->rowMarks, i);
+
+		if (RowMarkRequiresRowShareLock(mark->markType) &&
+		    is_applications(plan, mark->rti))
+			return true;
+	}
+	return false;
+}
+
+static bool bypasses(void)
+{
+	bool is_on = false;
+
+	return parse_bool(setting_value("treaty.bypass"), &is_on) && is_on;
+}
+
+/*
+ * Whether the hook must watch a statement. Without an xid that is a write or a locking read, with
+ * the reads of its triggers and functions. The first one does enter_outside() for a session whose
+ * client has not.
+ */
+static bool must_watch(const QueryDesc *desc, int flags)
+{
+	const PlannedStmt *plan = desc->plannedstmt;
+
+	if (!setting_only_writes_wait())
+		return session_is_hooked() && !is_internal(desc, flags);
+	if (IsParallelWorker() || !(writing_depth || writes_or_locks(plan)) ||
+	    bypasses() || is_internal(desc, flags))
+		return false;
+	if (!*setting_value("treaty.outside") && branch_enter_outside())
+		setting_set_local("treaty.outside", "writes");
+	return session_is_hooked();
 }
 
 static bool scans_table(const PlanState *node)
@@ -185,7 +248,7 @@ static bool start(QueryDesc *desc, int flags, int repeats)
 	bool runs = !(flags & EXEC_FLAG_EXPLAIN_ONLY) && !sql_is_running();
 	bool is_watched = runs &&
 			  (plan->relationOids || plan->parallelModeNeeded) &&
-			  session_is_hooked() && !is_internal(desc, flags);
+			  must_watch(desc, flags);
 	bool waits = is_watched && reads_wait();
 	MemoryContext previous;
 	bool must_repeat;
@@ -287,11 +350,19 @@ static void check_after_run(const QueryDesc *desc)
 	MemoryContextSwitchTo(previous);
 }
 
+static void descend_into(const QueryDesc *desc)
+{
+	depth++;
+	if (!writing_depth && !sql_is_running() &&
+	    writes_or_locks(desc->plannedstmt))
+		writing_depth = depth;
+}
+
 static void on_run(QueryDesc *desc, RUN_PARAMETERS)
 {
 	bool has_pushed = push_repeated_snapshot(desc);
 
-	depth++;
+	descend_into(desc);
 	PG_TRY();
 	{
 		(next_run ? next_run : standard_ExecutorRun)(desc,
@@ -315,7 +386,7 @@ static void on_finish(QueryDesc *desc)
 {
 	bool has_pushed = push_repeated_snapshot(desc);
 
-	depth++;
+	descend_into(desc);
 	PG_TRY();
 	{
 		(next_finish ? next_finish : standard_ExecutorFinish)(desc);
@@ -340,8 +411,8 @@ static void await_copied_table(const CopyStmt *copy)
 {
 	Oid rel;
 
-	if (copy->is_from || !copy->relation || !session_is_hooked() ||
-	    !reads_wait())
+	if (copy->is_from || !copy->relation || setting_only_writes_wait() ||
+	    !session_is_hooked() || !reads_wait())
 		return;
 	rel = RangeVarGetRelid(copy->relation, AccessShareLock, true);
 	if (rel)

@@ -80,18 +80,35 @@ static void lock_shared(int32 first_key, int32 second_key)
 			    Int32GetDatum(second_key));
 }
 
-static bool start_hook(const char *xid)
+/* `name` is the value for treaty.hooked. */
+static bool try_hook(const char *name)
 {
 	struct search s;
 
-	/* A second join cannot start it, because a cursor may have been declared in between. */
-	if (setting_is("treaty.xid", xid) && !setting_is("treaty.hooked", xid))
-		return false;
-	if (!*xid || RecoveryInProgress() || !session_facts()->is_native ||
+	if (RecoveryInProgress() || !session_facts()->is_native ||
 	    !search_begin(&s, CHANGE_BY_TABLE, SnapshotSelf, 0))
 		return false;
 	search_end(&s);
-	setting_set_local("treaty.hooked", xid);
+	setting_set_local("treaty.hooked", name);
+	return true;
+}
+
+static bool start_hook(const char *xid)
+{
+	/* A second join cannot start it, because a cursor may have been declared in between. */
+	if (setting_is("treaty.xid", xid) && !setting_is("treaty.hooked", xid))
+		return false;
+	return *xid && try_hook(xid);
+}
+
+bool branch_enter_outside(void)
+{
+	pg_time_t started =
+		timestamptz_to_time_t(GetCurrentTransactionStartTimestamp());
+
+	if (!try_hook("outside"))
+		return false;
+	lock_shared(OUTSIDE_LOCK, (int32)(started / SECS_PER_MINUTE));
 	return true;
 }
 

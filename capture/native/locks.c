@@ -303,7 +303,7 @@ static bool keeps_locks(void)
 	const char *wanted = setting_value("treaty.keep_locks");
 	bool is_wanted = true;
 
-	if (!setting_is("treaty.keeps", "on"))
+	if (!setting_is("treaty.keeps", "on") || !*setting_value("treaty.xid"))
 		return false;
 	if (*wanted)
 		is_wanted = DatumGetBool(

@@ -24,6 +24,8 @@ static const char *act(const char *action, const char *xid)
 		return branch_join(xid) ? "" : NULL;
 	if (!strcmp(action, "enter"))
 		return branch_enter(xid) ? "" : NULL;
+	if (!strcmp(action, "outside"))
+		return branch_enter_outside() ? "" : NULL;
 	return NULL;
 }
 

@@ -165,7 +165,7 @@ void probe_await_plan(struct query *q, bool has_run)
 	MemoryContextDelete(scratch);
 }
 
-bool probe_await_holder(const struct query *q, Oid rel, Datum holder,
+bool probe_await_holder(struct query *q, Oid rel, Datum holder,
 			NullableDatum lock, bool has_run)
 {
 	const char *verdict =
@@ -175,8 +175,10 @@ bool probe_await_holder(const struct query *q, Oid rel, Datum holder,
 				     .holder = holder,
 				     .lock = lock,
 				     .is_shared = q->shares_snapshot,
-				     .has_run = has_run });
+				     .has_run = has_run,
+				     .may_repeat = q->may_repeat });
 
+	q->must_repeat = strcmp(verdict, "repeat") == 0;
 	return strcmp(verdict, "probe") == 0;
 }
 

@@ -13,8 +13,9 @@
 /* The statement's probe decides whom it waits for. It may set q->must_repeat. */
 void probe_await_plan(struct query *q, bool has_run);
 
-/* True if the probe must decide after all, because the holder had several branches. */
-bool probe_await_holder(const struct query *q, Oid rel, Datum holder,
+/* True if the probe must decide after all, because the holder had several branches. It may
+ * set q->must_repeat. */
+bool probe_await_holder(struct query *q, Oid rel, Datum holder,
 			NullableDatum lock, bool has_run);
 
 /* For a read of the whole table under the active snapshot. */

@@ -28,7 +28,7 @@ struct query *query_new(QueryDesc *desc)
 	*q = (struct query){
 		.desc = desc,
 		.estate = desc->estate,
-		.me = MemoryContextStrdup(memory, setting_value("treaty.xid")),
+		.me = MemoryContextStrdup(memory, setting_own_xid()),
 		.user = GetUserId(),
 		.started = GetCurrentStatementStartTimestamp(),
 		.next = queries,

@@ -13,11 +13,11 @@
 struct query {
 	QueryDesc *desc;
 	EState *estate;
-	const char *me;
+	const char *me;      /* whose changes it does not wait for */
 	Oid user;            /* who has started it */
 	TimestampTz started; /* no later than its snapshot */
 	bool may_repeat;     /* it is the client's own, and has not run yet */
-	bool must_repeat; /* its snapshot lies between two branches of a holder */
+	bool must_repeat; /* its snapshot has a half-done or an undone change */
 	bool is_repeated; /* so it has a newer snapshot than its caller */
 	bool shares_snapshot; /* perhaps, with its caller or with a function that it calls */
 	bool decides_at_once; /* nothing may wait once it runs */

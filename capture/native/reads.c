@@ -132,7 +132,9 @@ static bool run_test(struct test *t)
 		needs_probe = rivals_of_keys(&search, keys);
 	else
 		needs_probe = rivals_in_table(&search);
-	for (int i = 0; !needs_probe && i < list_length(t->holders); i++) {
+	for (int i = 0;
+	     !needs_probe && !w->q->must_repeat && i < list_length(t->holders);
+	     i++) {
 		const struct holder *holder = list_nth(t->holders, i);
 
 		needs_probe = probe_await_holder(w->q, w->rel, holder->xid,
@@ -392,7 +394,9 @@ void reads_add_scan(struct query *q, ScanState *scan, JoinState *join)
 
 void reads_start(struct query *q)
 {
-	for (int i = 0; !q->is_decided && i < list_length(q->scans); i++) {
+	for (int i = 0;
+	     !q->is_decided && !q->must_repeat && i < list_length(q->scans);
+	     i++) {
 		struct scan_watch *w = list_nth(q->scans, i);
 
 		if (!w->conditions->is_constant && !q->decides_at_once)
@@ -439,7 +443,7 @@ void reads_check_newer(struct query *q)
 void reads_await_table(Oid rel)
 {
 	struct rival_search any = { .rel = rel,
-				    .me = setting_value("treaty.xid"),
+				    .me = setting_own_xid(),
 				    .snapshot = GetActiveSnapshot(),
 				    .visit = is_any_rival };
 

@@ -50,12 +50,14 @@ bool sql_is_running(void)
 
 bool session_is_hooked(void)
 {
-	const char *hooked;
+	const char *xid;
 
 	if (sql_is_running() || IsParallelWorker())
 		return false;
-	hooked = setting_value("treaty.hooked");
-	return *hooked && setting_is("treaty.xid", hooked);
+	xid = setting_value("treaty.xid");
+	return *xid ? setting_is("treaty.hooked", xid)
+		    : setting_is("treaty.hooked", "outside") &&
+			       !setting_is("treaty.outside", "off");
 }
 
 struct function {
@@ -122,8 +124,10 @@ void sql_note_failure(void)
 	MemoryContextReset(failure.memory);
 	failure.error = CopyErrorData();
 	failure.statement = GetCurrentStatementStartTimestamp();
-	/* A function may catch that one; see raise_row_conflict(). */
-	if (failure.error->hint && !strncmp(failure.error->hint, "NOWAIT ", 7))
+	/* A function may catch those; see note_conflict(). */
+	if (setting_only_writes_wait() ||
+	    (failure.error->hint &&
+	     !strncmp(failure.error->hint, "NOWAIT ", 7)))
 		failure.error = NULL;
 	MemoryContextSwitchTo(previous);
 }
@@ -243,7 +247,26 @@ const char *setting_reads(void)
 {
 	const char *reads = setting_value("treaty.reads");
 
-	return *reads ? reads : setting_value("treaty.default_reads");
+	if (*reads)
+		return reads;
+	if (!*setting_value("treaty.xid") &&
+	    (setting_is("treaty.outside", "writes") ||
+	     setting_is("treaty.outside", "reads")))
+		return "wait";
+	return setting_value("treaty.default_reads");
+}
+
+const char *setting_own_xid(void)
+{
+	const char *xid = setting_value("treaty.xid");
+
+	return *xid ? xid : setting_value("treaty.outside_of");
+}
+
+bool setting_only_writes_wait(void)
+{
+	return !*setting_value("treaty.xid") &&
+	       !setting_is("treaty.outside", "reads");
 }
 
 bool setting_reads_are_valid(const struct facts *facts)

@@ -39,6 +39,12 @@ void setting_set_local(const char *name, const char *value);
 /* As treaty_at.reads_setting(). */
 const char *setting_reads(void);
 
+/* As treaty_at.own_xid(). */
+const char *setting_own_xid(void);
+
+/* Whether the session has neither an xid nor a barrier, so that its plain reads do not wait. */
+bool setting_only_writes_wait(void);
+
 /* Whether treaty_at.reads_wait() would return without an error. */
 bool setting_reads_are_valid(const struct facts *facts);
 

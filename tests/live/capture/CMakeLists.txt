@@ -61,7 +61,7 @@ capture_script(waits extra AS mysql/capture_waits ENVIRONMENT SERVERS_POSTGRESQL
 # The same with the extension. Every run of CI has those that shares.py names in NATIVE.
 capture_script(native long)
 capture_script(native extra AS mysql/capture_native ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)
-foreach(name hook twins half_done queues routines errors)
+foreach(name hook twins half_done queues routines errors outside)
   capture_script(${name} long)
   capture_script(${name} extra AS mysql/capture_${name} ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)
 endforeach()

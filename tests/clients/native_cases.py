@@ -21,9 +21,9 @@ def switch(s: Service, is_on: bool) -> None:
 
 
 @contextmanager
-def extension(s: Service) -> Iterator[None]:
+def extension(s: Service, is_on: bool = True) -> Iterator[None]:
     """Also makes the server log each statement, for the connections that the service has already."""
-    switch(s, True)
+    switch(s, is_on)
     s.world.admin("ALTER SYSTEM SET log_statement = 'all'; SELECT pg_reload_conf()")
     try:
         until("the server logs", lambda: s.world.admin("SHOW log_statement") == [("all",)])

@@ -33,6 +33,7 @@ import escape_cases  # noqa: E402, F401
 import lock_cases  # noqa: E402, F401
 import mark_cases  # noqa: E402, F401
 import native_cases  # noqa: E402, F401
+import outsider_cases  # noqa: E402, F401
 import probe_cases  # noqa: E402, F401
 import queue_cases  # noqa: E402, F401
 import read_cases  # noqa: E402, F401

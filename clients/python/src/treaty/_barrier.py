@@ -25,7 +25,8 @@ from typing import Any, Literal, NamedTuple, cast
 
 from ._context import BarrierWork, current_binding, outside
 from ._coordinator import check_environment
-from ._errors import Diagnosis, Error, Unknown, is_conflict, is_in_failed_transaction
+from ._direct.outside import own_sql
+from ._errors import Diagnosis, Error, Refused, Unknown, is_conflict, is_in_failed_transaction
 from ._io import as_async, run
 
 log = logging.getLogger("treaty")
@@ -129,6 +130,11 @@ class Attempt:
     row_id: int = 0
     # Stores the result of work that has returned, but whose transaction was no longer usable.
     store: Callable[[Any], Awaitable[None]] | None = None
+
+    def raise_conflict(self) -> None:
+        """Work that has caught a lock conflict has gone on without that statement."""
+        if self.work.conflict:
+            raise self.work.conflict
 
 
 def _own_rows(row: Row) -> list[Row]:
@@ -417,6 +423,9 @@ class BaseBarrier[DB](ABC):
                 binding.barrier = attempt.work
                 try:
                     yield db, attempt
+                except Refused:
+                    attempt.raise_conflict()
+                    raise
                 finally:
                     binding.barrier = None  # an on_commit() callback is in no transaction
         except Exception as error:
@@ -546,6 +555,7 @@ class BaseBarrier[DB](ABC):
         """The work may have caught an SQL error that ended the local transaction.
         COMMIT would then succeed and store nothing, and a rollback fence or a duplicate
         may have taken the row's place."""
+        attempt.raise_conflict()
         self._check_flushed(db)
         row, row_id = attempt.row, attempt.row_id
         if row.op != "msg":  # a sender has no retry that could find its work done
@@ -611,7 +621,8 @@ class Barrier[DB](BaseBarrier[DB]):
         return as_async(self.transaction())
 
     async def _query(self, db: DB, sql: str, values: Sequence[str]) -> Result:
-        return self.execute(db, sql, values)
+        with own_sql():
+            return self.execute(db, sql, values)
 
 
 class AsyncBarrier[DB](BaseBarrier[DB]):
@@ -642,7 +653,8 @@ class AsyncBarrier[DB](BaseBarrier[DB]):
         return self.transaction()
 
     async def _query(self, db: DB, sql: str, values: Sequence[str]) -> Result:
-        return await self.execute(db, sql, values)
+        with own_sql():
+            return await self.execute(db, sql, values)
 
 
 def execute_on_cursor(cursor: Any, sql: str, values: Sequence[str], placeholder: str) -> Result:

@@ -126,6 +126,7 @@ class BarrierWork:
 
     gid: str
     has_started: bool = False
+    conflict: BaseException | None = None  # of a statement; the call must be repeated, whoever has caught that
     connections: set[object] = field(default_factory=set)  # one for each hook on that connection
 
 

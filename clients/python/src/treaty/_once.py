@@ -18,6 +18,7 @@ from ._calls.execution import end_execution
 from ._calls.wire import RECEIPT_HEADER, THROWN_HEADER, parse_receipt
 from ._context import Binding, use
 from ._coordinator import in_test_mode
+from ._direct.outside import own_sql
 from ._errors import Error, is_conflict, is_mysql_duplicate
 from ._io import AsyncIO, BlockingIO, backoff, encode, run
 
@@ -126,7 +127,7 @@ class Once:
         """Runs one statement in a local transaction of its own."""
 
         def blocking(database: Barrier[Any]) -> Result:
-            with use(Binding(xid)), database.transaction() as db:
+            with use(Binding(xid)), own_sql(), database.transaction() as db:
                 return database.execute(db, sql, values)
 
         if in_test_mode():
@@ -140,7 +141,7 @@ class Once:
                     raise TypeError(
                         "this Once has an AsyncBarrier: use its asynchronous methods and treaty.asgi.Middleware"
                     )
-                with use(Binding(xid)):
+                with use(Binding(xid)), own_sql():
                     async with self._database.transaction() as db:
                         return await self._database.execute(db, sql, values)
             except Exception as error:

@@ -11,6 +11,8 @@ waits for the global transactions that hold the locked rows. With treaty.reads, 
 that scans a table also waits for the undecided changes that fit its plan. Capture also
 finds the locked rows by the plan, and keeps them locked until the decision. Where a join finds the
 extension's hook active, the server does all that within each statement of that local transaction.
+
+A write or locking read without an xid takes the same steps, apart from the seal; see outside.py.
 """
 
 import json
@@ -31,9 +33,10 @@ from .._errors import Conflict, Error, can_repeat, conflict_row, row_token, sqls
 from .._io import BlockingContext, run
 from .failures import Savepoints, fields_of, replaces
 from .links import Link, Query, Status
+from .outside import WritingRoutines, entry_sql, is_behind_barrier, is_by_key, must_wait
 from .probes import is_clear
 from .rows import discard_rows, is_server_side, replay_copy, spool_copy
-from .sql import NO_CONTROL, Kind, Lock, Scans, Text, classify
+from .sql import NO_CONTROL, Guard, Kind, Lock, Scans, Text, classify, literal
 from .._hook.conflicts import noting_statement
 from .._hook.statements import LOST_WRITES, STILL_OPEN, ends_transaction
 from .._hook.unbound import refuse_stray_sql
@@ -57,7 +60,7 @@ _ESCAPES = (
     " transaction, and PREPARE TRANSACTION is not supported; send each statement by itself"
 )
 VERSION_MIN = 5  # of capture's functions
-REREAD_VERSION = 6  # the first with after_read_or_repeat() and after_error()
+REREAD_VERSION = 6  # the first with after_read_or_repeat(), after_error() and enter_outside()
 REREADS_MAX = 10
 _CREATES = re.compile(r"\b(?:DECLARE|INTO)\b", re.IGNORECASE)  # a plan does not show these effects
 _CHECKS = re.compile(r"\bCONSTRAINTS\b", re.IGNORECASE)  # SET CONSTRAINTS can fail on a row, as a query can
@@ -82,6 +85,7 @@ class Target:
     strict_until: float = 0.0  # new connections may reuse is_strict until then
     probes: bool = False
     probes_until: float = 0.0  # as strict_until
+    routines: WritingRoutines = field(default_factory=WritingRoutines)
 
 
 _targets: dict[object, Target] = {}
@@ -118,6 +122,7 @@ class _Local:
     membership: _Membership = _Membership.NONE
     is_hooked: bool = False  # that join has found the extension's hook active
     outside_mark: _Mark = _Mark.UNSET
+    outside_entry: str = ""  # the entry_sql() that is known to be in effect
     writes: int = 0
     is_sealed: bool = False  # by the pipeline of its only statement
     registration: str | None = None  # the result of that seal
@@ -136,6 +141,10 @@ class _Reread(Exception):
 class Stream:
     is_dropped = False  # before its end, so that the application sees no further error
     holds_rows = False  # the application must get no row until the statement's context has ended
+
+
+def _waits(binding: Binding, text: Text) -> bool:
+    return bool(binding.xid) or text.guard is Guard.ALL
 
 
 def _in_flight(binding: Binding, text: Text) -> AbstractContextManager[None]:
@@ -215,6 +224,9 @@ class Session:
             target.strict_until = time.monotonic() + STRICT_REUSE_TIME
         return is_strict
 
+    def _forget_strict(self) -> None:
+        self._is_strict, self._target.strict_until = None, 0
+
     async def probes(self) -> bool:
         """True if the connection has treaty.reads, or a default. After a stale False, the server refuses the join."""
         target, link = self._target, self.link
@@ -269,16 +281,36 @@ class Session:
         is_involved = binding.xid or self._local
         if not is_involved and "savepoint" in sql.lower():
             self.savepoints.lose_track()
-        if not is_involved and (binding.must_not_write or self._is_strict is False):
-            return None
         text = classify(sql, "\\" in sql and link.setting("standard_conforming_strings") == "off")
+        if not binding.xid and await self._waits_outside(binding, sql, text):
+            return text._replace(guard=Guard.ALL)
         if not is_involved:
-            if not (text.changes_rows and await self._role_is_strict()):
+            if not await self._needs_mark(binding, text):
                 return None
             await link.flush()
         elif text.kind is Kind.PASSIVE and binding.xid and self._local and self._local.xid and _CHECKS.search(sql):
             return text._replace(kind=Kind.QUERY)
         return text
+
+    async def _needs_mark(self, binding: Binding, text: Text) -> bool:
+        return text.changes_rows and not binding.must_not_write and await self._role_is_strict()
+
+    async def _waits_outside(self, binding: Binding, sql: str, text: Text) -> bool:
+        link, routines = self.link, self._target.routines
+        waits = bool(text.fetches and self._local and self._local.cursor_lock) or must_wait(binding, text)
+        if waits is False or self._target.version < REREAD_VERSION:
+            return False
+        if waits is None and routines.is_due():
+            await link.flush()
+            if link.status() is not Status.FAILED and await link.ask_aside(link.test(_HAS_CAPTURE)):
+                routines.note(await link.ask_aside(link.value("treaty_at.writing_routines()")) or "")
+        if waits is None and not (routines.call and routines.call.search(sql)):
+            return False
+        await link.flush()
+        if link.status() is Status.FAILED and not link.infers_failure:
+            return False
+        await self.probes()
+        return True
 
     def _needs_wrapper(self, text: Text) -> bool:
         return text.kind is Kind.QUERY and self.link.status() is Status.IDLE and self.link.autocommits()
@@ -311,7 +343,10 @@ class Session:
         if text.scans and query and isinstance(query.rows, Sequence) and len(query.rows) > 1 and _SETS.search(sql):
             text = text._replace(scans=Scans.TABLES)
         rereads = REREADS_MAX if repeatable and not declares and self._can_reread(sql, text, query) else 0
-        repeatable = repeatable and bool(binding.xid) and self._needs_wrapper(text)
+        if repeatable and text.guard is Guard.ALL and query and await self._is_by_key(sql, text, query):
+            if found := await self._write_by_key(binding, sql, text._replace(guard=Guard.ERRORS), send, query):
+                return found[0]
+        repeatable = repeatable and _waits(binding, text) and self._needs_wrapper(text)
         pause, deadline = REPEAT_FIRST, time.monotonic() + REPEAT_TIME
         with _in_flight(binding, text):
             while True:
@@ -327,12 +362,45 @@ class Session:
                     continue
                 except Exception as error:
                     await self._raise_verdict(binding, error)
+                    if repeatable and not binding.xid and sqlstate(error) == "2D000" and text.scans is Scans.CODE:
+                        if not await self._needs_mark(binding, text):  # a procedure commits, which no wrapper allows
+                            return await send()
                     if not (repeatable and can_repeat(error)) or binding.ended or time.monotonic() > deadline:
                         raise
                     if binding.queues and conflict_row(error):  # a repeat would keep the connection
                         raise
                 await self.link.io.sleep(pause)
                 pause = min(2 * pause, REPEAT_MAX)
+
+    async def _is_by_key(self, sql: str, text: Text, query: Query) -> bool:
+        if self.link.status() is Status.IDLE:
+            self.savepoints.clear()
+        return bool(self.savepoints.rewind_sql()) and await is_by_key(self.link, self._target, sql, text, query)
+
+    async def _write_by_key[T](
+        self, binding: Binding, sql: str, text: Text, send: Callable[[], Awaitable[T]], query: Query
+    ) -> tuple[T] | None:
+        """Runs it without a probe. None if it has had no effect, and needs one after all."""
+        in_autocommit = self._needs_wrapper(text)
+        try:
+            if self._local or await self._needs_mark(binding, text):
+                async with self._step(binding, text, query=query, sql=sql):
+                    result = await send()
+            else:
+                sent = time.monotonic()
+                try:
+                    result = await send()
+                    await self.link.flush()
+                except Exception as error:
+                    await self._await_causes(error, sent, sql, text, query)
+                    raise
+        except Exception as error:
+            if in_autocommit and (fields_of(error) or can_repeat(error)):
+                return None
+            if sqlstate(error) == "0A000":
+                self._forget_strict()
+            raise
+        return (result,) if query.cursor.rowcount else None
 
     def _can_reread(self, sql: str, text: Text, query: Query | None) -> bool:
         """True for a single plain read in an explicit local transaction."""
@@ -376,25 +444,33 @@ class Session:
         try:
             yield
         except Exception as error:
-            await self.link.note_failure(error)
-            if self._errors_wait and (fields := fields_of(error)):
-                if sql:
-                    fields["statement"] = sql.replace("\0", " ")  # jsonb has no NUL
-                probe = partial(self._before_read, sql, text, query, compiles=False) if text and text.scans else None
-                await self._await_causes(fields | {"age_ms": (time.monotonic() - sent) * 1000}, probe)
+            await self._await_causes(error, sent, sql, text, query)
             raise
 
-    async def _await_causes(self, fields: Mapping[str, Any], probe: Callable[[], Awaitable[object]] | None) -> None:
+    async def _await_causes(
+        self, error: Exception, sent: float, sql: str, text: Text | None, query: Query | None
+    ) -> None:
         """Raises unless the error stands. The local transaction is then aborted as before."""
         local, link, rewind = self._local, self.link, self.savepoints.rewind_sql()
-        if not (rewind and local and local.xid and local.binding and link.status() is Status.FAILED):
+        await link.note_failure(error)
+        if not (self._errors_wait and rewind and link.status() is Status.FAILED and (fields := fields_of(error))):
             return
-        join, refusal = self._join_sql(local.xid, local.binding), local.refusal
+        if local and local.xid and local.binding:
+            join = self._join_sql(local.xid, local.binding)
+        elif text and (text.guard is Guard.ALL or text.guard is Guard.ERRORS and not (local and local.is_wrapper)):
+            join, local = entry_sql(current_binding()), local or _Local()
+            self._local, local.outside_entry = local, ""
+        else:
+            return
+        if sql:
+            fields["statement"] = sql.replace("\0", " ")  # jsonb has no NUL
+        fields["age_ms"] = (time.monotonic() - sent) * 1000
+        refusal = local.refusal
         local.refusal = link.error("25000", "the wait after an error was interrupted; roll back")
         try:
             await link.command(f"{rewind}; {join}; SELECT treaty_at.after_error({_json_literal(fields)})")
-            if probe:
-                await probe()
+            if text and text.scans:
+                await self._before_read(sql, text, query, compiles=False)
             await link.command("SELECT treaty_at.fail_again()")
         except Exception as failure:
             await link.note_failure(failure)
@@ -485,6 +561,7 @@ class Session:
                 return
             if self._local and kind in (Kind.ROLLBACK_TO, Kind.ESCAPE):
                 self._local.membership = _Membership.MUST_REJOIN if self._local.binding else _Membership.NONE
+                self._local.outside_entry = ""
                 if self._local.outside_mark is _Mark.SET:  # ROLLBACK TO may revert SET LOCAL
                     self._local.outside_mark = _Mark.UNKNOWN
             joins = (
@@ -497,28 +574,29 @@ class Session:
                 if not (self._local and self._local.xid):
                     await link.name_locker(binding.xid)
             is_hooked = joins and await self._enter(binding, text, wraps)
-            if joins and binding.xid and self._errors_wait and (command := self.savepoints.prepare(kind, sql)):
+            is_guarded = joins and _waits(binding, text)
+            if is_guarded and self._errors_wait and (command := self.savepoints.prepare(kind, sql)):
                 try:
                     await link.command(command)
                 except BaseException:
                     self.savepoints.lose_track()
                     raise
-            must_wait = joins and binding.xid and not is_hooked
-            lock = self._lock_to_wait_for(text) if must_wait else Lock.NONE
-            async with self._not_waiting() if must_wait and text.nowait else nullcontext():
+            sends_waits = is_guarded and not is_hooked
+            lock = self._lock_to_wait_for(text) if sends_waits else Lock.NONE
+            async with self._not_waiting() if sends_waits and text.nowait else nullcontext():
                 try:
                     waits = [f"wait_for_locked_rows({'true' if lock is Lock.KEY_SHARE else 'false'})"] if lock else []
-                    is_probed = must_wait and (self._probes or lock) and text.scans
+                    is_probed = sends_waits and (self._probes or lock and binding.xid) and text.scans
                     if is_probed and await self._before_read(sql, text, query):
                         waits.append("after_read()")
                     async with self._awaiting_causes(sql, text, query):
                         yield bool(text.lock if is_hooked else waits)
-                        if joins and binding.xid:  # a pipeline reports the error only now
+                        if is_guarded or text.guard is Guard.ERRORS:  # a pipeline reports the error only now
                             await link.flush()
                 except Exception as error:
                     await link.note_failure(error)
                     if not binding.xid and sqlstate(error) == "0A000":  # the role may have become strict
-                        self._is_strict, self._target.strict_until = None, 0
+                        self._forget_strict()
                     raise
                 await link.note_success(kind)
                 self.savepoints.note(kind, sql)
@@ -578,6 +656,11 @@ class Session:
                 f" pg_catalog.current_setting('treaty.hooked', true) AS hooked OFFSET 0) joined WHERE hooked = '{xid}'"
             )
             local.membership = _Membership.MUST_REJOIN
+        entry = "" if joins else local.outside_entry
+        if enters := text.guard is Guard.ALL and entry != (wanted := entry_sql(binding)):
+            commands.append(entry := wanted)
+        if joins or enters:
+            local.outside_entry = ""
         if xid and not local.binding:
             local.binding = binding
         if commands or wraps:
@@ -591,18 +674,18 @@ class Session:
                 self.is_direct = self._target.is_direct = None
                 await self._abort(error)
                 raise self.link.error("42704", NEITHER) from error
-            if joins:
-                is_hooked = bool(xid) and has_row
+            if joins or enters:
+                is_hooked = bool(xid or enters) and has_row
         if local.xid != xid and (local.watchers or local.work_key):  # the join proves that no write is left
             await self._end("rolled_back")
             local = self._local = _Local(local.is_wrapper, binding=local.binding)
-        local.xid, local.is_hooked, local.outside_mark = xid, is_hooked, mark
+        local.xid, local.is_hooked, local.outside_mark, local.outside_entry = xid, is_hooked, mark, entry
         local.membership = _Membership.JOINED if xid else _Membership.NONE
         if xid:
             local.binding = binding
             if text.writes and not local.is_wrapper:
                 self._watch(local, binding)
-        return is_hooked
+        return is_hooked and _waits(binding, text)
 
     def _lock_to_wait_for(self, text: Text) -> Lock:
         local = self._local
@@ -838,7 +921,7 @@ class Session:
 
 
 def _json_literal(value: object) -> str:
-    return "E'" + re.sub(r"['\\]", r"\g<0>\g<0>", json.dumps(value)) + "'"
+    return literal(json.dumps(value))
 
 
 def _path(xid: str) -> str:
@@ -892,13 +975,14 @@ class BlockingSession:
     ) -> Any:
         """Runs a cursor's method. psycopg's copy() and stream() send nothing until their result is used."""
         # As a DO, a function's call is code that may write, and capture finds its tables by its name.
-        sql = f"DO {sql}()" if name == "callproc" else METHOD_TEXTS.get(name, sql)
+        reads_wait = (binding := current_binding()).xid or is_behind_barrier(binding)
+        sql = f"{'DO' if reads_wait else 'SELECT'} {sql}()" if name == "callproc" else METHOD_TEXTS.get(name, sql)
         if name == "copy":
             return self._copy(sql, send())
         if name == "stream":
             return self._stream(sql, send(), query)
-        if name in ("copy_expert", "copy_to") and current_binding().xid:
-            if (text := classify(sql)).lock or text.scans and run(self.core.probes()):
+        if name in ("copy_expert", "copy_to"):
+            if (text := classify(sql)).lock or reads_wait and text.scans and run(self.core.probes()):
                 return spool_copy(send, partial(self.execute, sql))
         return self.execute(sql, send, repeatable, cursor, query=query)
 

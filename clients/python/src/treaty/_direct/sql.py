@@ -36,6 +36,14 @@ class Scans(IntEnum):
     CODE = 3  # capture finds the tables in the text of a CALL or DO
 
 
+class Guard(Enum):
+    """What a statement without an xid waits for."""
+
+    NONE = auto()
+    ERRORS = auto()  # a write by key needs no probe, unless it fails
+    ALL = auto()  # as in a block
+
+
 class Text(NamedTuple):
     kind: Kind
     writes: bool = False  # by INSERT, UPDATE, DELETE or MERGE
@@ -48,6 +56,7 @@ class Text(NamedTuple):
     scans: Scans = Scans.NONE
     locks_table: bool = False
     nowait: bool = False  # in a locking clause
+    guard: Guard = Guard.NONE  # the session sets it
 
 
 NO_CONTROL = (Kind.PASSIVE, Kind.QUERY)
@@ -115,6 +124,10 @@ def _split(sql: str, backslash_escapes: bool) -> Iterator[str]:
             edge = _COMMENT_EDGE.search(sql, position)
             position, depth = (edge.end(), depth + (1 if edge[0] == "/*" else -1)) if edge else (len(sql), 0)
     yield "".join(parts) + sql[position:]
+
+
+def literal(value: str) -> str:
+    return "E'" + re.sub(r"['\\]", r"\g<0>\g<0>", value) + "'"
 
 
 def code_of(sql: str) -> str:

@@ -22,6 +22,8 @@ def _is_busy(error: BaseException, statement: object) -> bool:
 def note_failure(binding: Binding, error: BaseException, statement: object = None) -> None:
     if not _is_busy(error, statement):
         binding.note_statement_error(error, statement)
+        if binding.barrier and binding.barrier.has_started and is_conflict(error):
+            binding.barrier.conflict = error
     elif binding.xid:
         binding.was_busy, binding.conflict_row = True, conflict_row(error) or binding.conflict_row
 

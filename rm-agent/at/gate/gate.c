@@ -518,9 +518,7 @@ static int route_leniently(struct at_gate *g, const struct sql_script *script,
 	if (engine_is_needed(g) || at->behind_barrier ||
 	    db_state(at->db) == DB_FAILED)
 		return route_outside(g, script, sql, route);
-	/* For PostgreSQL, capture_choose() has asked already. */
-	rc = at->dialect == DIALECT_POSTGRES && !at->resource ? E_UNSUPPORTED
-							      : at_attach(at);
+	rc = at_attach(at);
 	if (rc == E_UNSUPPORTED) { /* the proxy does not serve this database */
 		at_error_clear(at);
 		*route = pass_unjudged(g, sql);

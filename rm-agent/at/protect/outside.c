@@ -41,8 +41,10 @@ bool outside_writes_or_locks(enum dialect dialect, struct bytes sql)
 	       intent_of(dialect, sql, INTENT_READS);
 }
 
-int outside_classify(struct treaty_at *at, const struct sql_script *script,
-		     const struct sql_statement *st, enum outside_check *out)
+static int classify_statement(struct treaty_at *at,
+			      const struct sql_script *script,
+			      const struct sql_statement *st,
+			      enum outside_check *out)
 {
 	static const char *const lock[] = { "LOCK", NULL };
 	const bool mysql = at->dialect == DIALECT_MYSQL;
@@ -84,6 +86,21 @@ int outside_classify(struct treaty_at *at, const struct sql_script *script,
 	if (st->verdict == SQL_PROTECT)
 		*out = OUTSIDE_ROWS;
 	return rc;
+}
+
+int outside_classify(struct treaty_at *at, const struct sql_script *script,
+		     const struct sql_statement *st, enum outside_check *out)
+{
+	int rc = classify_statement(at, script, st, out);
+
+	if (rc != OK || !at->is_lenient || *out == OUTSIDE_NONE)
+		return rc;
+	rc = at_attach(at);
+	if (rc != E_UNSUPPORTED)
+		return rc;
+	at_error_clear(at); /* the proxy does not serve this database */
+	*out = OUTSIDE_NONE;
+	return OK;
 }
 
 /* ---- waiting ---- */

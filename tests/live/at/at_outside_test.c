@@ -107,10 +107,10 @@ static void open_database(void)
 	const char *dsns[] = { servers.postgresql, servers.mariadb,
 			       servers.sqlite };
 
+	app = connect_and_wrap();
 	eye = sql_open(dsns[kind]);
 	sql_do(eye, "CREATE TABLE pen (id int NOT NULL PRIMARY KEY, n int)");
 	sql_do(eye, "INSERT INTO pen VALUES (1, 100), (2, 100)");
-	app = connect_and_wrap();
 	other = connect_and_wrap();
 	assert_int_equal(
 		kind == PG   ? treaty_barrier_create_pg(app.native, NULL)

@@ -125,7 +125,7 @@ class Site:
 def start_waiting(work: Callable[[], Answer], what: str) -> Future[Answer]:
     """Returns once the work waits in treatyd."""
     answer = pool.submit(work)
-    until(what, lambda: answer.done() or w.tc.api("waits")["waits"])
+    until(what, lambda: answer.done() or w.tc.api("waits")["edges"])
     check(f"{what}: it waits", not answer.done(), answer.done() and answer.result())
     return answer
 
@@ -255,7 +255,12 @@ def a_swallowed_conflict_does_not_commit(site: Site) -> None:
 
 
 def a_participant_never_waits_for_its_own_transaction(site: Site) -> None:
-    texts = [READ, READ + " FOR UPDATE", "SELECT max(balance) FROM account", "SELECT balance FROM balances WHERE id = 1"]
+    texts = [
+        READ,
+        READ + " FOR UPDATE",
+        "SELECT max(balance) FROM account",
+        "SELECT balance FROM balances WHERE id = 1",
+    ]
     for (mode, session), form in product(site.sessions(), range(4 if site.direct.is_pg else 2)):
         site.reset()
         xid = site.hold(CREDIT, ordered=form % 2 == 1)
@@ -292,7 +297,11 @@ def a_proxy_that_is_not_strict_refuses_no_migration(site: Site) -> None:
         scripts = [["CALL commits()"], ["TRUNCATE note"], ["CREATE TABLE t (n int); DELETE FROM note; DROP TABLE t"]]
     else:
         session.run("CREATE PROCEDURE commits() BEGIN DELETE FROM note; COMMIT; END")
-        scripts = [["CALL commits()"], ["TRUNCATE note"], ["LOCK TABLES note WRITE", "DELETE FROM note", "UNLOCK TABLES"]]
+        scripts = [
+            ["CALL commits()"],
+            ["TRUNCATE note"],
+            ["LOCK TABLES note WRITE", "DELETE FROM note", "UNLOCK TABLES"],
+        ]
     for first, *rest in scripts:
         site.reset()
         xid = site.hold("DELETE FROM note")
@@ -314,7 +323,9 @@ def a_backfill_misses_no_row_beside_rollbacks(site: Site) -> None:
 
     def backfill() -> None:
         for first in range(1, 401, 20):
-            session.run(f"UPDATE account SET state = 'new' WHERE id BETWEEN {first} AND {first + 19} AND state = 'open'")
+            session.run(
+                f"UPDATE account SET state = 'new' WHERE id BETWEEN {first} AND {first + 19} AND state = 'open'"
+            )
             time.sleep(0.02)
 
     done, row = pool.submit(backfill), 0

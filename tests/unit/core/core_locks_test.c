@@ -652,8 +652,38 @@ static void test_a_reader_learns_when_its_key_was_undone(void **state)
 	expect_last_undo(d, reader, "a", 2, false);
 	expect_last_undo(d, reader, "b", 17, true);
 	expect_last_undo(d, desk_begin(d), "a", 2, true);
+	expect_last_undo(d, BYTES(""), "a", 2, false);
 	assert_int_equal(desk_reply(d, look(d, reader, "a", 0))->undo_age_us,
 			 0);
+}
+
+static void test_only_a_check_passes_the_transaction_that_it_is_outside_of(
+	void **state)
+{
+	struct desk *d = *state;
+	const struct bytes own = desk_begin(d), other = desk_begin(d);
+	const struct bytes keys[] = { BYTES("a"), BYTES("b") };
+	struct request rq = { .type = RQ_LOCK_CHECK,
+			      .peer = 1,
+			      .resource = BYTES("R"),
+			      .lock_keys = keys,
+			      .n_lock_keys = 1,
+			      .outside_of = own };
+	uint64_t waiting;
+
+	desk_register(d, own, 1, MODE_AT, "R", "a");
+	desk_register(d, other, 1, MODE_AT, "R", "b");
+	assert_int_equal(err_of(d, desk_ask(d, rq)), OK);
+	rq.n_lock_keys = 2;
+	assert_true(bytes_equal(desk_reply(d, desk_ask(d, rq))->holder, other));
+	rq.xid = desk_begin(d);
+	rq.wait_ms = 1000;
+	waiting = desk_ask(d, rq);
+	desk_ask_end(d, other, true, 0);
+	assert_int_equal(err_of(d, waiting), OK);
+	rq.wait_ms = 0;
+	rq.type = RQ_REGISTER;
+	assert_int_equal(err_of(d, desk_ask(d, rq)), E_CONFLICT);
 }
 
 /* Commits one branch for each key, and lets 2 ms pass. */
@@ -744,6 +774,7 @@ int main(void)
 		T(test_the_bytes_of_lock_keys_are_limited),
 		T(test_a_limit_is_looked_at_again_when_the_wait_ends),
 		T(test_a_failed_branch_gives_its_locks_back),
+		T(test_only_a_check_passes_the_transaction_that_it_is_outside_of),
 		T(test_a_look_after_a_commit_waits_for_the_disk),
 		T(test_a_look_that_waited_waits_for_the_disk_too),
 		T(test_locks_are_there_again_after_a_restart),

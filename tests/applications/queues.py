@@ -81,7 +81,7 @@ def run_recipe(world: World, queue: str, interpreter: str, source: str, language
     for table in "orders", "mails":
         assert db.admin(f"SELECT id FROM {table} ORDER BY 1") == [("1",), ("3",), ("4",)], table
     said = output(world.build + "/bin/treaty", "at", "check", db.url("agent"))
-    assert said.count(f"job queue {queue}") == 1 and "docs/guides/messages.md" in said, said
+    assert f"refused: {table} is an outbox or a job table" in said, said
     for process in service, worker, db.agent:
         process.kill()
     print(queue, "ok", flush=True)

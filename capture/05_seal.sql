@@ -160,6 +160,9 @@ BEGIN
   ELSIF treaty_at.may_have_escaped() THEN
     PERFORM treaty_at.check_locked_tables();
   END IF;
+  IF treaty_at.has_routines() AND treaty_at.reads_setting() <> 'wait' THEN
+    ignored := treaty_at.check_written_notify(me);
+  END IF;
   ignored := set_config('treaty.branch', 'sealed', true);
 
   -- 2. List the changes, which the coordinator shows to operators.

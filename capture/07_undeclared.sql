@@ -107,8 +107,10 @@ BEGIN
   END LOOP;
 END $$;
 
+-- A call of pg_notify(), or a statement NOTIFY, also in a string. A column or variable may have that name too.
 CREATE OR REPLACE FUNCTION treaty_at.notify_pattern() RETURNS text LANGUAGE sql IMMUTABLE AS $$
-  SELECT $re$\mpg_notify"?\s*[(]|(?:^|[;($']|\m(?:begin|then|else|loop|also|instead|do)\M)\s*notify\s+(?!in\M|is\M)[\w"%']$re$
+  SELECT $re$\mpg_notify"?\s*[(]|(?:^|[;$']|\m(?:begin|then|else|loop|also|instead|do)\M)\s*notify\s+$re$
+      || $re$(?:['%]|(?!(?:bool|boolean|end)\M)(?:"[^"]*"|\w+)\s*(?:[,;'$]|\Z))$re$
 $$;
 
 -- Whether a routine's own source has a NOTIFY or calls pg_notify().
@@ -190,11 +192,15 @@ END $$;
 -- For the seal of a session that sends no probes, and so has not announced its triggers.
 CREATE OR REPLACE FUNCTION treaty_at.check_written_notify(me text) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
-  uses jsonb := treaty_at.uses_of_statement('', (
+  uses jsonb;
+BEGIN
+  IF treaty_at.is_hooked() THEN
+    RETURN NULL;
+  END IF;
+  uses := treaty_at.uses_of_statement('', (
     SELECT string_agg(DISTINCT format('%s %s;', CASE verb WHEN 'INSERT' THEN 'insert into'
                                                 WHEN 'DELETE' THEN 'delete from' ELSE 'update' END, rel), '')
     FROM treaty_at.own_changes(me)));
-BEGIN
   RETURN CASE WHEN uses ? 'notifies' THEN treaty_at.refuse_notify((treaty_at.used_tables(uses, 'notifier'))[1]) END;
 END $$;
 

@@ -10,9 +10,10 @@
 --   advisory    it may take an advisory lock, and `locks` of pg_locks if it can go on after that
 --   deferred    it may run at the commit
 --   catches     it has a handler, and writes or has unknown tables; `writes T` names each that a write can reach
+--   notifies    it may notify without a declaration; `notifier R` names each such routine, or 0 for any other text
 
--- False while no routine of the application's uses a table or an advisory lock, and the session can have no
--- temporary one. The planner inlines it, so such a database pays nothing. notice_routines() replaces it.
+-- False while no routine of the application's uses a table or an advisory lock or notifies, and the session can
+-- have no temporary one. The planner inlines it, so such a database pays nothing. notice_routines() replaces it.
 CREATE OR REPLACE FUNCTION treaty_at.has_routines() RETURNS boolean LANGUAGE sql STABLE AS
   'SELECT pg_catalog.pg_my_temp_schema() <> 0';
 
@@ -133,7 +134,7 @@ DECLARE
 BEGIN
   IF (SELECT prosrc = 'SELECT true' FROM pg_proc WHERE oid = 'treaty_at.has_routines'::regproc) OR NOT EXISTS (
        SELECT FROM pg_proc p WHERE oid = ANY (routines) AND CASE WHEN treaty_at.has_source(p)
-         THEN treaty_at.routine_code(p) ~* ($re$\m(from|update|merge|table|execute)\M|advisory|$re$
+         THEN treaty_at.routine_code(p) ~* ($re$\m(from|update|merge|table|execute)\M|advisory|notify|$re$
            || $re$\mexception\s+when\M|$re$ || treaty_at.query_runner_pattern()) END) THEN
     RETURN;
   END IF;
@@ -249,10 +250,11 @@ BEGIN
   END LOOP;
 END $$;
 
--- The code of each routine that a text may call.
+-- The code of each routine that a text may call. That of an undeclared notifier ends with its oid.
 CREATE OR REPLACE FUNCTION treaty_at.code_behind(calls text) RETURNS text[] LANGUAGE plpgsql STABLE AS $$
 BEGIN
-  RETURN ARRAY(SELECT treaty_at.routine_code(p)
+  RETURN ARRAY(SELECT concat(treaty_at.routine_code(p), CASE WHEN treaty_at.notifies(p) THEN
+                        CASE WHEN NOT treaty_at.is_safe_routine(p) THEN ';#notifier ' || p.oid END END)
                FROM treaty_at.routines_in(concat_ws(' ', calls, treaty_at.indirect_calls(calls))) p);
 END $$;
 
@@ -284,6 +286,9 @@ BEGIN
     IF code ~* 'pg_(try_)?advisory_(xact_)?lock' THEN
       uses := uses || ARRAY['advisory', CASE WHEN n > 1 OR NOT has_plan THEN 'locks ' || 'pg_locks'::regclass::oid END];
     END IF;
+    IF code LIKE '%;#notifier %' OR n = 1 AND code ~* treaty_at.notify_pattern() THEN
+      uses := uses || ARRAY['notifies', coalesce(substring(code, ';#(notifier [0-9]+)$'), 'notifier 0')];
+    END IF;
     may_fail := may_fail OR code ~* $re$\m(assert|exception|raise(?!\s+(debug|log|info|notice|warning)\M))\M$re$;
     IF code LIKE 'execute; %' THEN
       uses := uses || ARRAY['dynamic', CASE WHEN code ~* treaty_at.locking_clause_pattern() THEN 'dynamic_locks' END];
@@ -304,7 +309,8 @@ BEGIN
       LOOP
         may_fail := may_fail OR treaty_at.has_checks(part.rel);
         further := further || treaty_at.code_behind(part.calls);
-        uses := uses || CASE WHEN part.is_deferred THEN 'deferred' END;
+        uses := uses || CASE WHEN part.is_deferred THEN 'deferred' END
+          || CASE WHEN part.calls ~* treaty_at.notify_pattern() THEN ARRAY['notifies', 'notifier 0'] END; -- a rule
         CONTINUE WHEN n = 1 AND has_plan;
         written := written || part.tables;
         IF events & 16 > 0 AND statement !~* $re$\mtreaty_at\s*[.]\s*wait\M$re$ THEN
@@ -335,6 +341,7 @@ DECLARE
   size_max CONSTANT int := 65536;
   root text := concat(writes, substring(calls, '(?i)pg_(?:try_)?advisory_(?:xact_)?lock'), ';',
     substring(calls, '(?i)' || treaty_at.query_runner_pattern()) || '), ',
+    CASE WHEN calls ILIKE '%notify%' AND calls ~* treaty_at.notify_pattern() THEN 'pg_notify(), ' END,
     (SELECT string_agg(format('%I.%I()', nspname, proname), ', ' ORDER BY p.oid)
      FROM treaty_at.routines_in(concat_ws(' ', calls, treaty_at.indirect_calls(calls))) p
      JOIN pg_namespace n ON n.oid = pronamespace));
@@ -369,7 +376,7 @@ END $$;
 -- False if uses_of_plan() would find nothing.
 CREATE OR REPLACE FUNCTION treaty_at.may_have_uses(plan text) RETURNS boolean LANGUAGE sql STABLE AS $$
   SELECT treaty_at.has_routines() OR plan IS NULL OR plan LIKE '%advisory%' OR plan LIKE '[{"Call"%'
-         OR plan ~ treaty_at.query_runner_pattern()
+         OR plan LIKE '%pg_notify%' OR plan LIKE '%"Notify"%' OR plan ~ treaty_at.query_runner_pattern()
 $$;
 
 -- uses_of() a plan. For a CALL or a DO, the client's plan is [{"Call": its text}]. Any other text without a plan
@@ -382,7 +389,7 @@ DECLARE
 BEGIN
   IF plan IS NULL THEN
     RETURN jsonb_build_object('advisory', true, 'locks ' || 'pg_locks'::regclass::oid, true);
-  ELSIF NOT treaty_at.has_routines() AND call !~* ($re$\m(do|execute)\M|advisory|$re$ || treaty_at.query_runner_pattern()) THEN
+  ELSIF NOT treaty_at.has_routines() AND call !~* ($re$\m(do|execute)\M|advisory|notify|$re$ || treaty_at.query_runner_pattern()) THEN
     RETURN NULL; -- so a long script is read only once
   ELSIF treaty_at.code_of(call) ~* $re$^execute; |^\s*do\M[\w\s]*[$]$re$ THEN -- a block of code
     RETURN treaty_at.uses_of(call, has_plan => false);

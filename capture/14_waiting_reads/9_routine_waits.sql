@@ -24,6 +24,9 @@ $$;
 -- Leaves uses for settle_uses(). Returns false for NULL.
 CREATE OR REPLACE FUNCTION treaty_at.note_uses(uses jsonb, seen text) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
+  IF uses ? 'notifies' THEN
+    PERFORM treaty_at.refuse_notify((treaty_at.used_tables(uses, 'notifier'))[1]);
+  END IF;
   RETURN CASE WHEN uses IS NULL THEN false ELSE pg_catalog.set_config('treaty.uses', (
     pg_catalog.jsonb_build_object('seen', seen, 'seen_at', EXTRACT(epoch FROM pg_catalog.statement_timestamp()))
     || CASE WHEN uses ? 'catches' THEN pg_catalog.jsonb_build_object(

@@ -5,6 +5,7 @@
 #include "capture/native/advisory.h"
 #include "capture/native/branch.h"
 #include "capture/native/hook.h"
+#include "capture/native/notify.h"
 #include "capture/native/store.h"
 #include "capture/native/triggers.h"
 
@@ -72,6 +73,7 @@ void _PG_init(void)
 	rules_init();
 	triggers_init();
 	branch_init();
+	notify_init(); /* so it runs inside the hook, which raises a caught refusal again */
 	hook_init();
 	advisory_init();
 	DefineCustomIntVariable(

@@ -32,7 +32,7 @@ def install_node() -> None:
     (OUT / "node_modules/treaty").symlink_to(package)
 
 
-def run_recipe(world: World, queue: str, interpreter: str, source: str, language: str) -> None:
+def run_recipe(world: World, queue: str, table: str, interpreter: str, source: str, language: str) -> None:
     (recipe,) = re.findall(rf"```{language}\n(.*?)```", PAGE, re.DOTALL)
     program = OUT / source.removesuffix(".in")
     program.write_text(
@@ -90,8 +90,8 @@ def run_recipe(world: World, queue: str, interpreter: str, source: str, language
 def main(build: str) -> None:
     install_node()
     world = World(build)
-    run_recipe(world, "Procrastinate", sys.executable, "procrastinate_shop.py.in", "python")
-    run_recipe(world, "pg-boss", "node", "pg_boss_shop.mjs.in", "js")
+    run_recipe(world, "Procrastinate", "procrastinate_jobs", sys.executable, "procrastinate_shop.py.in", "python")
+    run_recipe(world, "pg-boss", "job", "node", "pg_boss_shop.mjs.in", "js")
 
 
 main(sys.argv[1])

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from typing import Any
 from urllib.parse import urlsplit
 
-from world import TABLES, Process, Shell, World, free_port, native_options, output, until
+from world import TABLES, VERSION_COLUMNS, Process, Shell, World, free_port, native_options, output, until
 
 GATE = 64  # an advisory lock
 SCHEMA = [
@@ -75,7 +75,7 @@ class Direct:
     def install(self, reads_wait: bool = True) -> None:
         treaty = self.build + "/bin/treaty"
         options = ["--service-role", "shop"] if reads_wait else ["--no-wait-reads"]
-        options += ["--grant", "agent", *native_options(treaty)]
+        options += ["--grant", "agent", VERSION_COLUMNS, *native_options(treaty)]
         output(treaty, "at", "install", self.url("treaty"), *options, env=self.agent.env)
         if not reads_wait:
             self.admin(f"ALTER ROLE shop IN DATABASE {self.name} SET treaty.strict = on")

@@ -29,6 +29,7 @@ __all__ = ["LIMIT_S", "NATIVE", "OFFSET", "fetch", "native_library", "native_opt
 
 LONG = bool(os.environ.get("LONG"))
 SAMPLE = bool(os.environ.get("SAMPLE")) and not LONG
+VERSION_COLUMNS = "--version-columns=*.version"  # the optimistic locks of the ORMs' entities
 TABLES = [
     "CREATE TABLE effects (gid varchar(128), op varchar(45), note varchar(64), bound varchar(128))",
     "CREATE TABLE items (id varchar(64) PRIMARY KEY, n int NOT NULL DEFAULT 0)",
@@ -323,6 +324,7 @@ class World:
                         self.urls[db],
                         "--application",
                         "cases-" + db,
+                        VERSION_COLUMNS,
                         "--coordinator",
                         f"tcp://127.0.0.1:{self.tc.agents}",
                     ],

@@ -47,7 +47,7 @@ async function startDatabaseAndProxy() {
 	proxied = new URL(`${direct.href}?application_name=invoicer`);
 	proxied.port = String(await freePort());
 	const child = spawn(proxy, ['--listen', `postgresql://${proxied.host}`, '--database', direct.href,
-		'--coordinator', world.agents, '--application', 'billing', '--lock-wait=200ms'], { stdio: ['ignore', 'inherit', 'pipe'] });
+		'--coordinator', world.agents, '--application', 'billing', '--lock-wait=200ms', '--data-columns=accounts.version'], { stdio: ['ignore', 'inherit', 'pipe'] });
 	world.children.push(child);
 	proxyProcess = child;
 	let log = '';

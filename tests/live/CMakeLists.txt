@@ -227,6 +227,7 @@ live_script(cli_purge ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>
             $<TARGET_FILE:trouble>)
 live_script(dirty_rows ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(versions ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
+live_script(undeclared ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_environment ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_sql_side ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_run ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)

@@ -19,10 +19,10 @@ static bool has_plan(struct bytes text)
 		 glance_contains(text, "TABLE")));
 }
 
-/* A CALL or a DO, in whose text capture finds the tables. */
+/* A CALL or a DO, in whose text capture finds the tables, or a NOTIFY, which it refuses. */
 static bool runs_code(struct bytes text)
 {
-	static const char *const verbs[] = { "CALL", "DO", NULL };
+	static const char *const verbs[] = { "CALL", "DO", "NOTIFY", NULL };
 
 	return glance_starts(glance_skip(DIALECT_POSTGRES, text), verbs);
 }

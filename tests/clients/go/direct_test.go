@@ -584,8 +584,9 @@ func TestPgxKeepsItsOtherFeatures(t *testing.T) {
 	brief, cancel := context.WithTimeout(background, 10*time.Millisecond)
 	defer cancel()
 	same(t, pgconn.Timeout(errorOf(conn.WaitForNotification(brief))), true)
+	must(conn.Exec(background, "NOTIFY direct, 'sent'"))
 	rolledBack(t, func(ctx context.Context) {
-		must(conn.Exec(ctx, "DO $$ BEGIN RAISE NOTICE 'seen'; NOTIFY direct, 'sent'; END $$"))
+		must(conn.Exec(ctx, "DO $$ BEGIN RAISE NOTICE 'seen'; END $$"))
 		same(t, notices+" "+must(conn.WaitForNotification(ctx)).Payload, "seen sent")
 		must(conn.Exec(ctx, "set", p+"a"))
 		var nested error

@@ -410,8 +410,10 @@ def test_the_install_and_the_check_name_job_queues(w):
         serve=False,
     )
     for said in db.install("--exclude", "oban_jobs"), w.tc.good("at", "check", db.dsn):
-        check_equal("the queues", sorted(re.findall(r"job queue ([\w-]+)", said)), ["River", "graphile-worker"])
-        check("the remedy", "docs/guides/messages.md" in said, said)
+        check_equal(
+            "the queues", re.findall(r"refused: (\w+) is an outbox or a job", said), ["_private_jobs", "river_job"]
+        )
+        check("the remedies", "send a message" in said and "--safe-tables" in said, said)
 
 
 def test_the_install_and_the_check_name_the_remedy_for_timescaledb_and_citus(w):

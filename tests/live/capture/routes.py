@@ -310,7 +310,7 @@ def test_every_route_is_undone(w):
         twin = w.database(schema, install=False, serve=False)
         expected = play(twin.direct(), statements)
         for managed in [False] if os.environ.get("SHORT") and number % 3 else [False, True]:
-            db = w.database(schema, managed=managed)
+            db = w.database(schema, "--safe-tables", "doc", managed=managed)
             before = db.dump()
             rewind = db.root.sql(
                 "SELECT format('SELECT setval(%L, %s, %L);', sequencename, coalesce(last_value, 1), last_value IS NOT NULL)"

@@ -11,6 +11,7 @@ import itertools
 import json
 import lzma
 import os
+import re
 import subprocess
 from pathlib import Path
 
@@ -132,6 +133,33 @@ def test_an_upgrade_makes_reads_wait_unless_they_were_turned_off(w):
         said = w.tc.good("at", "install", db.admin_dsn)
         check_equal(f"whether reads wait after {release}{choice}", db.root.sql(WAITS), waits)
         check_equal("whether it asks for a restart", "Restart the services" in said, waits == "t")
+
+
+def test_an_upgrade_changes_nothing_until_each_refusal_is_answered(w):
+    schema = """CREATE TABLE outbox (id int PRIMARY KEY); CREATE TABLE river_job (id int PRIMARY KEY);
+        CREATE TABLE cart (id int PRIMARY KEY, version int); CREATE TABLE terms (LIKE cart INCLUDING ALL);
+        CREATE FUNCTION ring() RETURNS void LANGUAGE sql AS 'NOTIFY news'"""
+    db = w.database(schema, install=False, serve=False)
+    db.root.sql(released_script(w, "0.9.0") + TURN_ON + "; " + GRANT)
+    before, holder = db.root.sql(FUNCTIONS), "old:7090:1"
+    db.root.sql(f"BEGIN; SELECT treaty_at.enter('{holder}'); INSERT INTO outbox VALUES (1); COMMIT")
+    answers = []
+    for answer, unanswered in (
+        ((), ["cart.version", "outbox", "ring", "river_job", "terms.version"]),
+        (("--version-columns=cart.version", "--data-columns=terms.version"), ["outbox", "ring", "river_job"]),
+        (("--safe-tables=outbox", "--safe-functions=ring"), ["river_job"]),
+    ):
+        answers += answer
+        said = w.tc.treaty("at", "install", db.admin_dsn, *answers)
+        check("the exit status", said.returncode == 5 and "--accept-refusals" in said.stderr, said)
+        check_equal("the list", sorted(re.findall(r"add (\S+) to --", said.stderr)), unanswered)
+        check_equal("the functions", db.root.sql(FUNCTIONS), before)
+    db.install(*answers, "--accept-refusals", "--wait", "1s")
+    db.install()
+    check_equal("the undecided row", db.root.sql("SELECT DISTINCT xid FROM treaty_at.change"), holder)
+    session = db.direct()
+    session.sql("BEGIN; SELECT treaty_at.enter('new:7090:1'); INSERT INTO outbox VALUES (2)")
+    session.fails("INSERT INTO river_job VALUES (1)", "0A000", "--safe-tables")
 
 
 def test_a_join_that_is_under_way_survives_the_upgrade(w):

@@ -39,6 +39,7 @@ struct treaty *preload_treaty(void)
 	treaty_options_init(&o, sizeof o);
 	o.address = getenv("TREATY_ADDRESS");
 	o.application = "orm";
+	o.data_columns = "*.version"; /* a rollback must restore whole tables */
 	o.commit_wait_ms = 20000;
 	o.rollback_wait_ms = 20000;
 	preload_check(treaty_open(&handle, &o));

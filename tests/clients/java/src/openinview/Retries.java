@@ -319,8 +319,7 @@ public final class Retries {
             stock.counted = Instant.parse("2026-01-01T00:00:00.123456789Z");
         });
         same(stock.shelves.size(), 1);
-        // These databases have no version columns, so the oracle does what a rollback does with one.
-        retry(() -> stock.sold += stock.shelves.merge("a", 1, Integer::sum), "UPDATE view_stock SET version = 3 WHERE id = ?");
+        retry(() -> stock.sold += stock.shelves.merge("a", 1, Integer::sum));
         row("stock", "sold, version", 2, 4);
     }
 

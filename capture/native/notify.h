@@ -1,0 +1,17 @@
+#ifndef CAPTURE_NATIVE_NOTIFY_H
+#define CAPTURE_NATIVE_NOTIFY_H
+
+/*
+ * Has 07_undeclared.sql check each NOTIFY and pg_notify() of a hooked global transaction, whose
+ * client sends no probe.
+ */
+
+#include "capture/native/session.h"
+
+#pragma GCC visibility push(hidden)
+
+void notify_init(void);
+
+#pragma GCC visibility pop
+
+#endif

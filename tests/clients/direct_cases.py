@@ -401,7 +401,6 @@ def only_a_locking_statement_waits_for_the_locked_rows(s: Service, hook: str) ->
             ),
         ],
     )
-    s.run(sql(hook, "commit", row + " FOR UPDATE"))  # outside
     s.run(sql(hook, "commit", row + " FOR UPDATE"), xid=holder)
     same(s.tc.decide(holder, "rollback"), "Rollbacked")
     check_pool_is_usable(s, hook)

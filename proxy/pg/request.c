@@ -7,9 +7,18 @@ bool pg_is_judged(struct pg_connection *c)
 	return at_gate_judges(c->s->gate, session_scope(c->s));
 }
 
+/* A replication connection takes no query of the extended protocol. */
+static struct at_gate_scope scope_for_text(const struct pg_connection *c)
+{
+	struct at_gate_scope scope = session_scope(c->s);
+
+	scope.guards = !c->replication;
+	return scope;
+}
+
 bool pg_text_is_judged(struct pg_connection *c, struct bytes sql)
 {
-	return at_gate_judges_text(c->s->gate, session_scope(c->s), sql);
+	return at_gate_judges_text(c->s->gate, scope_for_text(c), sql);
 }
 
 bool pg_reads_backslashes(const struct pg_connection *c)
@@ -185,7 +194,7 @@ bool pg_route_text(struct pg_connection *c, struct bytes sql,
 		   const struct pg_effect *effect, enum at_route *route)
 {
 	struct at_gate *gate = c->s->gate;
-	const struct at_gate_scope scope = session_scope(c->s);
+	const struct at_gate_scope scope = scope_for_text(c);
 	const bool judged = at_gate_judges_text(gate, scope, sql);
 
 	*route = AT_ROUTE_PASS;

@@ -41,6 +41,8 @@ static void at_fini(struct treaty_at *at)
 	targets_fini(&at->targets);
 	changes_fini(at);
 	mem_free(at->mem, at->backend_state);
+	mem_free(at->mem, at->guarded.routines);
+	mem_free(at->mem, at->guarded.shapes);
 	trust_fini(&at->trust);
 	arena_fini(&at->call_arena);
 	local_fini(&at->local, at->mem);

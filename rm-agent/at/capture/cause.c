@@ -24,7 +24,7 @@ static bool has_class(const char *sqlstate, const char *const *classes)
 	return false;
 }
 
-static bool may_come_from_a_row(const char *sqlstate)
+bool cause_may_be_a_row(const char *sqlstate)
 {
 	static const char *const others[] = { "08", "0A", "25", "26", "27",
 					      "28", "34", "3B", "3D", "3F",
@@ -76,7 +76,7 @@ bool cause_rewind(struct treaty_at *at, struct cause *out)
 	/* A rollback of the whole transaction would destroy a savepoint that the engine has not seen. */
 	if (db_state(at->db) != DB_FAILED ||
 	    (l->n_saves == 0 && l->saved_outside) ||
-	    !may_come_from_a_row(db_error(at->db)->sqlstate))
+	    !cause_may_be_a_row(db_error(at->db)->sqlstate))
 		return false;
 	for (size_t i = 0; i < CAUSE_FIELDS; i++) {
 		const struct bytes text = error_field(at->db, &at->call_arena,

@@ -14,6 +14,9 @@ struct cause {
 	struct value fields[CAUSE_FIELDS];
 };
 
+/* Whether a row's value can cause an error with this SQLSTATE. */
+bool cause_may_be_a_row(const char *sqlstate);
+
 /* Call after the join and before a statement. If the innermost savepoint is one that the engine
  * has not seen, this sets another to rewind to. Fails as at_fail(). */
 int cause_prepare(struct treaty_at *at);

@@ -1,9 +1,11 @@
 #include "rm-agent/at/capture/statement.h"
 
 #include "base/bytes.h"
+#include "base/hash.h"
 #include "base/os/clock.h"
 #include "rm-agent/at/capture/branch.h"
 #include "rm-agent/at/capture/cause.h"
+#include "rm-agent/at/capture/guarded.h"
 #include "rm-agent/at/capture/probe.h"
 #include "rm-agent/at/resource/capture_state.h"
 #include "rm-agent/at/session/error_field.h"
@@ -182,6 +184,48 @@ static void note_hook(struct treaty_at *at, const struct db_result *join)
 		db_value(join, 0, join->n_columns - 1).data, BYTES("true"));
 }
 
+/* Whether the present statement waits for undecided rows. */
+static bool must_wait(const struct treaty_at *at, const struct treaty_tx *tx)
+{
+	return tx || at->guarded.is_running;
+}
+
+#define LIFT_STRICT   "pg_catalog.set_config('treaty.strict', 'off', true)"
+#define ENTER_OUTSIDE "treaty_at.enter_outside($1, $2)::pg_catalog.text"
+
+/* A guarded statement's join. Its last column is that of JOIN. */
+static int add_entry(struct treaty_at *at, struct db_stmt *stmts, size_t *n)
+{
+	struct capture_local *c = &at->local.capture;
+	const struct bytes own = bytes_of(kept_locks_outside_of(at));
+	const uint64_t entry = hash_bytes(at->behind_barrier, own) | 1;
+	struct value *params;
+
+	if (c->entry == entry && (c->is_marked || !at->guarded.marks))
+		return OK;
+	params = arena_array(&at->call_arena, 2, sizeof *params);
+	if (!params)
+		return at_no_memory(at);
+	params[0] = (struct value){ VALUE_TEXT, own };
+	params[1] = (struct value){ VALUE_TEXT,
+				    bytes_of(at->behind_barrier ? "t" : "f") };
+	stmts[(*n)++] = (struct db_stmt){
+		.sql = at->guarded.marks
+			       ? BYTES("SELECT " LIFT_STRICT ", " ENTER_OUTSIDE)
+			       : BYTES("SELECT " ENTER_OUTSIDE),
+		.params = params,
+		.n_params = 2,
+		.keep = !local_is_open(at),
+	};
+	c->entry = entry;
+	c->is_marked = at->guarded.marks;
+	c->probes = capture_state_of(at->resource, false).wait_reads;
+	c->hooked = false;
+	c->is_current = c->has_joined; /* it leaves a global transaction too */
+	c->serial = 0;
+	return OK;
+}
+
 /* Appends the statement that joins `tx`, or leaves for none, unless the server has it so. */
 static int add_join(struct treaty_at *at, struct treaty_tx *tx,
 		    uint32_t wait_ms, struct db_stmt *stmts, size_t *n)
@@ -189,6 +233,8 @@ static int add_join(struct treaty_at *at, struct treaty_tx *tx,
 	struct value *params = arena_array(&at->call_arena, 5, sizeof *params);
 	char wait[16];
 
+	if (at->guarded.is_running)
+		return add_entry(at, stmts, n);
 	if (is_joined(at, tx))
 		return OK;
 	if (tx && at->link.seata)
@@ -220,6 +266,7 @@ static int add_join(struct treaty_at *at, struct treaty_tx *tx,
 	/* If the statement fails, only ROLLBACK TO lets the transaction go on. */
 	at->local.capture.has_joined = at->local.capture.is_current = true;
 	at->local.capture.hooked = false;
+	at->local.capture.entry = 0;
 	at->local.capture.serial = tx ? at->link.serial(tx) : 0;
 	return OK;
 }
@@ -263,12 +310,14 @@ static int run_join(struct treaty_at *at, struct at_ahead *a)
 	if (n == 0)
 		return OK;
 	a->n = 0;
-	a->stmts[n - 1].sql = BYTES(PROBING_JOIN);
+	if (!at->guarded.is_running)
+		a->stmts[n - 1].sql = BYTES(PROBING_JOIN);
 	rc = db_exec_all(at->db, a->stmts, n, &at->call_arena, results, &done);
 	if (rc != OK)
 		return fail_own(at, rc, "joining");
-	at->local.capture.probes =
-		bytes_equal(db_value(&results[n - 1], 0, 0).data, BYTES("on"));
+	if (!at->guarded.is_running)
+		at->local.capture.probes = bytes_equal(
+			db_value(&results[n - 1], 0, 0).data, BYTES("on"));
 	note_hook(at, &results[n - 1]);
 	return OK;
 }
@@ -372,6 +421,9 @@ static void read_holder(struct treaty_at *at, char out[XID_LEN_MAX + 1])
 
 static bool errors_wait(struct treaty_at *at)
 {
+	/* A write by key has not entered. */
+	if (at->guarded.is_running)
+		return may_probe(at);
 	return at->link.current(at->link.ctx) && at->local.capture.probes &&
 	       capture_state_of(at->resource, false).version >= REREAD_VERSION;
 }
@@ -390,6 +442,7 @@ static int await_causes(struct treaty_at *at, struct at_run *run,
 	if (rc == OK || !errors_wait(at) || !cause_rewind(at, &error))
 		return rc;
 	at->local.capture.is_current = false;
+	at->local.capture.entry = 0;
 	failure = add_join(at, tx, wait_ms, a.stmts, &a.n);
 	if (failure == OK)
 		failure = run_join(at, &a);
@@ -427,8 +480,12 @@ static int add_probes(struct treaty_at *at, struct at_run *run,
 		      struct bytes text, struct bytes after, struct at_ahead *a)
 {
 	const bool keeps = keeps_locks_of(at, text);
+	const bool is_guarded = at->guarded.is_running;
 	bool due = false;
-	int rc = may_probe(at) || keeps ? run_join(at, a) : OK;
+	int rc = (may_probe(at) && (!is_guarded || probe_is_needed(text))) ||
+				 keeps
+			 ? run_join(at, a)
+			 : OK;
 
 	if (rc != OK || at->local.capture.hooked ||
 	    !(at->local.capture.probes || keeps) || !probe_is_needed(text))
@@ -437,7 +494,7 @@ static int add_probes(struct treaty_at *at, struct at_run *run,
 		rc = at_db_code(
 			at, db_command(at->db, "SET LOCAL treaty.nowait = on"),
 			"announcing NOWAIT");
-	if (rc == OK)
+	if (rc == OK && (at->local.capture.probes || !is_guarded))
 		rc = probe_before(at, run, text, &due);
 	if (rc != OK)
 		read_holder(at, at->error.holder);
@@ -554,7 +611,7 @@ static int try_in_transaction(struct treaty_at *at, struct at_run *run,
 		rc = copies ? capture_admit(at, script)
 			    : add_join(at, tx, at_lock_wait_ms(at), a.stmts,
 				       &a.n);
-	if (rc == OK && tx && !copies)
+	if (rc == OK && must_wait(at, tx) && !copies)
 		rc = add_probes(at, run, whole_text(script), after, &a);
 	if (rc == OK && errors_wait(at))
 		rc = cause_prepare(at);
@@ -563,7 +620,7 @@ static int try_in_transaction(struct treaty_at *at, struct at_run *run,
 	asks_to_reread &= a.n_behind > 0;
 	if (begins_with(text, "DECLARE"))
 		c->cursors = both_locks(c->cursors, locks);
-	else if (tx && !copies)
+	else if (must_wait(at, tx) && !copies)
 		add_wait(at, locks, &a.stmts[a.n + 1], &a.n_behind);
 	if (asks_if_written)
 		a.stmts[a.n + 1 + a.n_behind++] = (struct db_stmt){
@@ -592,7 +649,8 @@ static int run_in_transaction(struct treaty_at *at, struct at_run *run,
 			      const struct sql_script *script,
 			      struct treaty_tx *tx)
 {
-	unsigned left = tx && can_reread(at, script) ? REREADS_MAX : 0;
+	unsigned left =
+		must_wait(at, tx) && can_reread(at, script) ? REREADS_MAX : 0;
 	int rc;
 
 	for (;; left--) {
@@ -605,7 +663,7 @@ static int run_in_transaction(struct treaty_at *at, struct at_run *run,
 		run->result.native = false;
 	}
 	/* A failed transaction loses the setting by its rollback. */
-	if (tx && db_state(at->db) == DB_IN_TX &&
+	if (must_wait(at, tx) && db_state(at->db) == DB_IN_TX &&
 	    must_say_nowait(at, whole_text(script))) {
 		const int off =
 			db_command(at->db, "SET LOCAL treaty.nowait = off");
@@ -630,14 +688,22 @@ static int try_alone(struct treaty_at *at, struct at_run *run,
 
 	local_reset(at);
 	local_move(at, LOCAL_EV_START);
-	rc = enter(at, tx);
+	rc = tx ? enter(at, tx) : OK;
 	if (rc == OK)
 		rc = add_join(at, tx, wait_ms, a.stmts, &a.n);
 	if (rc == OK)
 		rc = add_probes(at, run, whole_text(script), PROBE_AFTER, &a);
-	if (rc == OK) {
+	if (rc == OK)
 		add_wait(at, locks_of(at, run->sql), &a.stmts[a.n + 1],
 			 &a.n_behind);
+	if (rc == OK && !tx) {
+		/* After the error of a COMMIT, no transaction would be left to wait in. */
+		a.stmts[a.n + 1 + a.n_behind++] = (struct db_stmt){
+			.sql = BYTES("SET CONSTRAINTS ALL IMMEDIATE")
+		};
+		a.stmts[a.n + 1 + a.n_behind++] =
+			(struct db_stmt){ .sql = BYTES("COMMIT") };
+	} else if (rc == OK) {
 		rc = capture_branch_seal(at, tx,
 					 &a.stmts[a.n + 1 + a.n_behind]);
 		a.n_behind += CAPTURE_SEAL_STMTS;
@@ -652,6 +718,10 @@ static int try_alone(struct treaty_at *at, struct at_run *run,
 	if (rc != OK) {
 		local_abandon(at);
 		return rc;
+	}
+	if (!tx) {
+		local_reset(at);
+		return OK;
 	}
 	rc = capture_branch_commit(at, tx, &a.results[a.n + a.n_behind], NULL);
 	if (rc != OK)
@@ -743,6 +813,136 @@ int capture_run(struct treaty_at *at, struct at_run *run,
 	rc = local_is_open(at) ? run_in_transaction(at, run, script, tx)
 			       : run_alone(at, run, script, tx);
 	at->stats.statements += rc == OK;
+	return rc;
+}
+
+/* ---- guarded statements ---- */
+
+/* Whether at->error has treaty_at.retry_hint(). */
+static bool invites_repeat(const struct treaty_at *at)
+{
+	static const char hint[] =
+		"\0HRepeating the local transaction can succeed.";
+	const struct bytes fields = buf_bytes(&at->error.fields);
+
+	return at->error.class == DB_SERIALIZATION && fields.len > 0 &&
+	       memmem(fields.data, fields.len, hint, sizeof hint - 1);
+}
+
+static void forget_attempt(struct treaty_at *at, struct at_run *run)
+{
+	run->drop(run);
+	run->result.native = false;
+	at_error_clear(at);
+}
+
+/* Runs a write by key without entering. The lock of the row that it finds guards it. */
+static int try_by_key(struct treaty_at *at, struct at_run *run,
+		      const struct sql_script *script, bool *has_run)
+{
+	const bool alone = !local_is_open(at);
+	const struct value own = { VALUE_TEXT,
+				   bytes_of(kept_locks_outside_of(at)) };
+	const bool has_settings = at->guarded.marks || own.data.len > 0;
+	struct at_ahead a = { .n = 0 };
+	struct at_done done = { 0 };
+	uint64_t sent_us;
+	int rc = !alone && errors_wait(at) ? cause_prepare(at) : OK;
+
+	if (rc != OK)
+		return rc;
+	if (has_settings && alone)
+		a.stmts[a.n++].sql = BYTES("BEGIN");
+	if (at->guarded.marks)
+		a.stmts[a.n++].sql = BYTES("SET LOCAL treaty.strict = off");
+	if (own.data.len > 0)
+		a.stmts[a.n++] = (struct db_stmt){
+			.sql = BYTES(
+				"SELECT pg_catalog.set_config('treaty.outside_of', $1, true)"),
+			.params = &own,
+			.n_params = 1
+		};
+	if (has_settings && alone)
+		a.stmts[a.n + 1 + a.n_behind++].sql = BYTES("COMMIT");
+	if (!alone)
+		local_note_write(at);
+	run->request.plain = true;
+	run->request.ahead = has_settings ? &a : NULL;
+	run->keep = false;
+	sent_us = clock_us();
+	rc = run->run(run, BYTES(""), false, &at->call_arena, &done);
+	run->request.ahead = NULL;
+	*has_run = rc != OK || done.affected > 0;
+	if (rc != OK) {
+		(void)at_fail_db(at, rc, "running the statement");
+		read_holder(at, at->error.holder);
+		if (!alone)
+			return await_causes(at, run, whole_text(script), 0,
+					    sent_us, rc);
+		*has_run = !invites_repeat(at) &&
+			   !(errors_wait(at) &&
+			     cause_may_be_a_row(at->error.sqlstate));
+		if (has_settings)
+			local_abandon(at);
+	}
+	if (*has_run)
+		return rc;
+	forget_attempt(at, run);
+	return OK;
+}
+
+/* It waits in the database, as long as that lets a job. It is repeated when it has to give way. */
+static int run_guarded_alone(struct treaty_at *at, struct at_run *run,
+			     const struct sql_script *script, bool *has_run)
+{
+	uint64_t until_ms = 0, back_off_ms = 4;
+	int rc;
+
+	while ((rc = try_alone(at, run, script, NULL)) != OK &&
+	       invites_repeat(at)) {
+		if (!until_ms)
+			until_ms = clock_ms() + at->opt.retry_for_ms;
+		if (clock_ms() >= until_ms ||
+		    (at->proxy && at->proxy->interrupted(at->proxy->ctx)))
+			break;
+		at->stats.retries++;
+		forget_attempt(at, run);
+		clock_sleep_ms(back_off_ms);
+		if (back_off_ms < BACK_OFF_MS_MAX)
+			back_off_ms *= 2;
+	}
+	/* A procedure that commits cannot have the wrapper, unless a strict role needs that anyway. */
+	*has_run = rc == OK || at->guarded.marks ||
+		   strcmp(at->error.sqlstate, "2D000") != 0;
+	if (*has_run)
+		return rc;
+	forget_attempt(at, run);
+	return OK;
+}
+
+int capture_run_guarded(struct treaty_at *at, struct at_run *run,
+			const struct sql_script *script, bool marks,
+			bool *has_run)
+{
+	bool by_key = false;
+	/* A transaction that has had an xid may still have to leave it. */
+	int rc = at->local.capture.has_joined
+			 ? OK
+			 : guarded_is_by_key(at, script, &by_key);
+
+	*has_run = false;
+	at->guarded.is_running = true;
+	at->guarded.marks = marks;
+	if (rc == OK && by_key)
+		rc = try_by_key(at, run, script, has_run);
+	if (rc == OK && !*has_run && local_is_open(at)) {
+		*has_run = true;
+		rc = run_in_transaction(at, run, script, NULL);
+	} else if (rc == OK && !*has_run &&
+		   !glance_copies_with_client(whole_text(script))) {
+		rc = run_guarded_alone(at, run, script, has_run);
+	}
+	at->guarded.is_running = at->guarded.marks = false;
 	return rc;
 }
 
@@ -847,11 +1047,26 @@ int capture_admit(struct treaty_at *at, const struct sql_script *script)
 	return rc == OK && l->capture.admitted_us ? cause_prepare(at) : rc;
 }
 
+int capture_admit_guarded(struct treaty_at *at, const struct sql_script *script)
+{
+	int rc;
+
+	at->guarded.is_running = true;
+	rc = capture_admit(at, script);
+	at->guarded.is_running = false;
+	return rc;
+}
+
 bool capture_error_stands(struct treaty_at *at)
 {
+	int rc;
+
+	at->guarded.is_running = at->local.capture.entry != 0;
 	/* No wait fails with this code. */
-	return await_causes(at, NULL, BYTES(""), at_lock_wait_ms(at),
-			    at->local.capture.admitted_us, E_AGAIN) == E_AGAIN;
+	rc = await_causes(at, NULL, BYTES(""), at_lock_wait_ms(at),
+			  at->local.capture.admitted_us, E_AGAIN);
+	at->guarded.is_running = false;
+	return rc == E_AGAIN;
 }
 
 /* ---- the commit ---- */

@@ -12,6 +12,8 @@
  *    Otherwise a statement's kind only decides how its result travels.
  *  - The rows of a locking read reach the application only after their holders have ended.
  *  - A local transaction that has joined commits only through capture_commit().
+ *  - A guarded statement without an xid (guarded.h) takes the same steps, with enter_outside() in
+ *    place of the join. It has no seal and no branch, and is never refused.
  *
  * All codes are those of at_run_statement().
  */
@@ -30,6 +32,12 @@ MUST_CHECK int capture_choose(struct treaty_at *at,
 MUST_CHECK int capture_run(struct treaty_at *at, struct at_run *run,
 			   const struct sql_script *script);
 
+/* The same for a guarded one. `marks`: with treaty.strict off until its local transaction ends.
+ * After OK without *has_run, it has had no effect, and must run unguarded. */
+MUST_CHECK int capture_run_guarded(struct treaty_at *at, struct at_run *run,
+				   const struct sql_script *script, bool marks,
+				   bool *has_run);
+
 /* Whether the text may have to wait, as a read or for its error. To the parser, CREATE TEMP
  * TABLE … AS and SET CONSTRAINTS only change the session. */
 bool capture_may_probe(struct treaty_at *at, const struct sql_script *script);
@@ -41,6 +49,9 @@ bool capture_may_pass(struct treaty_at *at, const struct sql_script *script,
 /* Joins, and in autocommit begins a transaction that at_end_batch() must end. */
 MUST_CHECK int capture_admit(struct treaty_at *at,
 			     const struct sql_script *script);
+/* The same for a text that gets GUARDED_COPY. */
+MUST_CHECK int capture_admit_guarded(struct treaty_at *at,
+				     const struct sql_script *script);
 
 /* After that text has failed with db_error(): waits for the undecided changes that may have
  * caused it. False if another error takes its place, as after at_fail(). */

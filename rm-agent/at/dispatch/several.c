@@ -56,6 +56,16 @@ int several_run_one(struct treaty_at *at, struct at_run *run, struct bytes sql)
 
 /* ---- all of them ---- */
 
+static bool needs_own_transaction(struct treaty_at *at,
+				  const struct at_run *run,
+				  const struct sql_script *script)
+{
+	const bool begins = script->statements[0].kind == SQL_TXN &&
+			    script->statements[0].txn.sort == SQL_TXN_BEGIN;
+
+	return db_state(at->db) == DB_IDLE && !begins && !run->next;
+}
+
 /* Why they cannot run one by one as the server would run them; or NULL. In a
  * transaction SQLite passes over a PRAGMA about foreign keys. */
 static const char *why_not_splittable(const struct sql_script *s, bool in_tx,
@@ -92,6 +102,15 @@ static const char *why_not_splittable(const struct sql_script *s, bool in_tx,
 			return "refused: a transaction begins or ends in the middle of a multi-statement string; send BEGIN, COMMIT and ROLLBACK alone, or BEGIN first and COMMIT last";
 	}
 	return NULL;
+}
+
+bool several_can_run(struct treaty_at *at, const struct at_run *run,
+		     const struct sql_script *script)
+{
+	return run->shape.several &&
+	       !why_not_splittable(script,
+				   !needs_own_transaction(at, run, script),
+				   run->next);
 }
 
 /* The texts outlive the script. */
@@ -147,9 +166,7 @@ int several_run(struct treaty_at *at, struct at_run *run,
 {
 	bool batch = run->next && at->dialect == DIALECT_POSTGRES;
 	const struct sql_statement *unknown = find_unknown(script);
-	bool begins = script->statements[0].kind == SQL_TXN &&
-		      script->statements[0].txn.sort == SQL_TXN_BEGIN;
-	bool own = db_state(at->db) == DB_IDLE && !begins && !run->next;
+	bool own = needs_own_transaction(at, run, script);
 	const char *why = why_not_splittable(script, !own, run->next);
 	size_t n = script->n_statements;
 	struct bytes *texts;

@@ -20,4 +20,8 @@ MUST_CHECK int several_run_one(struct treaty_at *at, struct at_run *run,
 MUST_CHECK int several_run(struct treaty_at *at, struct at_run *run,
 			   const struct sql_script *script);
 
+/* False if several_run() would refuse the text. */
+bool several_can_run(struct treaty_at *at, const struct at_run *run,
+		     const struct sql_script *script);
+
 #endif

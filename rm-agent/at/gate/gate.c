@@ -1,6 +1,7 @@
 #include "rm-agent/at/gate/gate.h"
 
 #include "base/os/clock.h"
+#include "rm-agent/at/capture/guarded.h"
 #include "rm-agent/at/capture/statement.h"
 #include "rm-agent/at/dispatch/no_xid.h"
 #include "rm-agent/at/gate/passed.h"
@@ -343,10 +344,17 @@ static bool text_must_wait(const struct at_gate *g, struct at_gate_scope scope,
 		outside_writes_or_locks(g->session.dialect, sql));
 }
 
+static bool may_be_guarded(const struct at_gate *g, struct at_gate_scope scope,
+			   struct bytes sql)
+{
+	return scope.guards && !has_xid(scope) && guarded_may_apply(g->at, sql);
+}
+
 bool at_gate_judges_text(struct at_gate *g, struct at_gate_scope scope,
 			 struct bytes sql)
 {
-	return at_gate_judges(g, scope) || text_must_wait(g, scope, sql);
+	return at_gate_judges(g, scope) || text_must_wait(g, scope, sql) ||
+	       may_be_guarded(g, scope, sql);
 }
 
 static bool may_write(const struct sql_script *script, size_t i)
@@ -544,11 +552,28 @@ static int route_leniently(struct at_gate *g, const struct sql_script *script,
 	return OK;
 }
 
-/* The database guards its rows, so a text without an xid needs no check. */
 static int route_captured(struct at_gate *g, struct at_gate_scope scope,
 			  const struct sql_script *script, struct bytes sql,
 			  enum at_route *route)
 {
+	enum guarded_way way = GUARDED_NO;
+	const int rc = scope.guards && !has_xid(scope)
+			       ? guarded_choose(g->at, script, &way)
+			       : OK;
+
+	g->at->local.capture.admitted_us = 0;
+	/* A later xid asks whether a query has written. */
+	if (way == GUARDED_RUN && local_is_open(g->at) &&
+	    script->n_statements == 1 &&
+	    script->statements->verdict == SQL_PASS &&
+	    script->statements->kind != SQL_TXN)
+		passed_text(&g->passed, sql);
+	if (rc != OK || way == GUARDED_RUN)
+		return rc;
+	if (way == GUARDED_COPY) {
+		*route = AT_ROUTE_PASS;
+		return capture_admit_guarded(g->at, script);
+	}
 	if (!has_xid(scope) && !engine_is_needed(g)) {
 		*route = pass_unjudged(g, sql);
 		return OK;
@@ -590,7 +615,8 @@ static int choose_route(struct at_gate *g, struct at_gate_scope scope,
 	}
 	if (rc == OK)
 		rc = capture_choose(at, script,
-				    scope.respect_locks || is_lenient);
+				    scope.respect_locks || is_lenient ||
+					    may_be_guarded(g, scope, sql));
 	if (rc != OK)
 		return rc;
 	*route = AT_ROUTE_ENGINE;
@@ -680,6 +706,7 @@ bool at_gate_passes(struct at_gate *g, struct at_gate_scope scope,
 	if (!at_gate_judges_text(g, scope, sql))
 		return pass_unjudged(g, sql) == AT_ROUTE_PASS;
 	if (!at || at->stale || at->unsettled ||
+	    may_be_guarded(g, scope, sql) ||
 	    (g->passed.effects &
 	     (BYPASS_SETS | BYPASS_ALTERS | BYPASS_WRITES)) ||
 	    at->dialect != DIALECT_POSTGRES || trust_is_outdated(g))
@@ -810,7 +837,7 @@ void at_gate_implicit(struct at_gate *g)
 
 bool at_gate_holds_errors(struct at_gate *g)
 {
-	return g->at && g->tx && g->at->local.capture.admitted_us;
+	return g->at && g->at->local.capture.admitted_us;
 }
 
 bool at_gate_error_stands(struct at_gate *g)

@@ -66,6 +66,8 @@ struct at_gate_scope {
 	/* Without an xid and without that: a text waits for undecided rows only if its keywords say that
 	 * it writes or locks, or behind a barrier. The engine is lenient with it. */
 	bool waits;
+	/* Without an xid: under capture, the session's texts may be guarded; see capture/guarded.h. */
+	bool guards;
 	/* With either: the transaction that waits for the statement; NULL or "": none. */
 	const char *outside_of;
 };

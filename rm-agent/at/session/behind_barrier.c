@@ -150,7 +150,7 @@ void behind_barrier_note_failure(struct treaty_at *at, const struct at_run *run,
 			      run->sql))
 		return;
 	barrier_conflict_note(is_native ? e->message : at->error.shown.message);
-	if (!is_native && local_is_open(at) &&
+	if ((!is_native || at->captured) && local_is_open(at) &&
 	    at->local.state != LOCAL_STAND_IN)
 		local_fail(at);
 }

@@ -39,8 +39,24 @@ static void note_rollback(struct treaty_at *at)
 	at->unsettled |= (at->local.revocable & BYPASS_SETS) != 0;
 }
 
+/* Under capture, a transaction that has never joined uses the engine for some of its texts only. */
+static bool is_guarded_at_most(const struct treaty_at *at)
+{
+	return at->captured && !at->local.capture.has_joined &&
+	       !at->local.images;
+}
+
+static void forget_guarded(struct treaty_at *at)
+{
+	if (!is_guarded_at_most(at))
+		return;
+	at->local.capture = (struct capture_local){ 0 };
+	at->local.n_saves = 0;
+}
+
 void local_note_end(struct treaty_at *at)
 {
+	forget_guarded(at);
 	note_rollback(at);
 	BACKEND_DO(at, note, at, NOTE_TRANSACTION_ENDED);
 	at->local.revocable = 0;
@@ -437,6 +453,15 @@ void local_bypass_savepoints(struct treaty_at *at, unsigned effects)
 {
 	struct local *l = &at->local;
 
+	if (effects & BYPASS_ENDS) {
+		forget_guarded(at);
+	} else if (is_guarded_at_most(at) &&
+		   effects & (BYPASS_SAVES | BYPASS_ROLLS_BACK |
+			      BYPASS_SEVERAL)) {
+		l->saved_outside |= l->n_saves > 0;
+		l->n_saves = 0;
+		l->capture.entry = 0;
+	}
 	if (effects & BYPASS_ENDS && at->server->idle_savepoints)
 		l->saved_outside = false;
 	l->saved_outside |= (effects & BYPASS_SAVES) != 0;
@@ -462,6 +487,7 @@ void local_rolled_back_to(struct treaty_at *at, struct bytes name)
 	note_rollback(at);
 	/* The server has taken back whatever was joined or written since. */
 	l->capture.is_current = l->capture.wrote = false;
+	l->capture.entry = 0;
 	if (l->seal == SEAL_CURRENT)
 		l->seal = SEAL_OUTDATED;
 	BACKEND_DO(at, rolled_back, at, known ? &l->saves[i] : NULL);

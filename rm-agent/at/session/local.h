@@ -49,7 +49,10 @@ struct capture_local {
 	bool has_joined; /* at any time since it began */
 	bool is_current; /* it is in the global transaction .serial, or with 0 in none */
 	uint64_t serial;
-	bool wrote; /* false: not known to have written */
+	/* A hash of the arguments of the enter_outside() that is in effect, or 0. */
+	uint64_t entry;
+	bool is_marked; /* with that: treaty.strict is off */
+	bool wrote;     /* false: not known to have written */
 	bool probes; /* its join has found treaty.reads set; see capture/probe.h */
 	bool hooked; /* and the extension's hook active, so no probe or wait is sent */
 	enum row_locks cursors; /* of those that it has declared */

@@ -44,6 +44,7 @@ target_link_libraries(capture_shell PRIVATE treaty_agent PkgConfig::PQ)
 capture_script(service_role live ENVIRONMENT CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
 capture_script(defaults live ENVIRONMENT CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
 capture_script(hooked_clients live ENVIRONMENT CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
+capture_script(guarded_clients live ENVIRONMENT CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
 capture_script(kept_locks live ENVIRONMENT CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
 capture_script(kept_locks extra AS mysql/capture_kept_locks
                ENVIRONMENT CAPTURE_SHELL=$<TARGET_FILE:capture_shell> SERVERS_MARIADB=mysql SERVERS_POSTGRESQL=postgresql18)

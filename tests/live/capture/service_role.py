@@ -256,8 +256,8 @@ def test_a_member_joins_only_if_it_is_strict(w: CaptureWorld) -> None:
     w.tc.good("at", "install", db.admin_dsn, "--service-role", "second")
     member = Library(db, w.dsn_of("second", db.name))
     passes(member, xid, DEBIT)
-    fails(member, "none", "SELECT debit()", "0A000")
     w.finish(xid, "rollback")
+    fails(member, "none", "SELECT debit()", "0A000")
     check_equal("the balance", db.root.sql(READ), "100")
     member.close()
 

@@ -5,7 +5,7 @@
  *
  * Each line of the input is "XID SQL". In place of an xid, "none" runs the text on a bare thread,
  * "outside" in treaty_outside(), and "exec" there by treaty_at_exec(). "barrier" calls a barrier
- * for the branch whose number follows. "XID XA SQL" runs the text as an XA branch,
+ * for the "BRANCH [XID OP]" that follows. "XID XA SQL" runs the text as an XA branch,
  * and "XID OUTSIDE SQL" in a treaty_outside() within that transaction.
  * "none RETRY CODE SQL" runs the text in a treaty_retry() of two attempts, whose function returns
  * CODE after an error. Its row has the result and the number of attempts.
@@ -61,12 +61,15 @@ static int run_xa(struct treaty *t, const char *dsn, const char *sql)
 static void run_line(struct treaty_at *at, PGconn *conn, const char *context,
 		     const char *text)
 {
-	const struct treaty_barrier barrier = { "tcc", "a:1:1", text,
-						"try", 1,       NULL };
+	char branch[24] = "", xid[128] = "a:1:1", op[16] = "try";
+	const struct treaty_barrier barrier = {
+		"tcc", xid, branch, op, 1, NULL
+	};
 	enum treaty_barrier_verdict verdict;
 	PGresult *r;
 
 	if (strcmp(context, "barrier") == 0) {
+		(void)sscanf(text, "%23s %127s %15s", branch, xid, op);
 		print_code(treaty_barrier_call_pg(conn, &barrier, &verdict));
 	} else if (strcmp(context, "exec") == 0) {
 		print_code(treaty_at_exec(at, text, NULL, 0, NULL));

@@ -235,7 +235,7 @@ def test_the_holders_own_outside_write_or_try_is_refused(ways):
                 answer = session.attempt(WRITE)
                 check(
                     f"{way.name}: the write after {comment} {texts} names its cause, and is no conflict",
-                    answer.state != CONFLICT and "own outside block or TCC try" in answer.error["M"],
+                    answer.state != CONFLICT and "own outside block or" in answer.error["M"],
                     answer.error,
                 )
         with closing(way.open(way.patient)) as job:

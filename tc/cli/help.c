@@ -1002,7 +1002,8 @@ static const struct {
 	  "  --key-file FILE     that application's key, if treatyd requires one\n"
 	  "  --metrics-listen ADDRESS  serve /metrics, /healthz and /readyz there\n"
 	  "  -c, --config FILE   read settings from a file; options override it\n"
-	  "  --check-config      validate the settings and exit\n"
+	  "  --check-config      validate the settings, list the writes that need a\n"
+	  "                      declaration, and exit\n"
 	  "\n"
 	  "Exit status: 0 after SIGTERM or SIGINT; 2 if the settings are wrong.\n" },
 	{ "run",

@@ -104,8 +104,9 @@ static bool install_native(const char *admin_dsn)
 
 static bool install_as(const char *admin_dsn)
 {
+	/* A rollback must bring every byte back. */
 	return (!captured_is_native() || install_native(admin_dsn)) &&
-	       run_cli("at", "install", admin_dsn, NULL);
+	       run_cli("at", "install", admin_dsn, "--data-columns=*.version");
 }
 
 bool captured_install(const char *dsn, enum captured how)
@@ -147,6 +148,7 @@ static const struct {
 	{ "TRUNCATE", .pattern = STATEMENT "TRUNCATE ", .unless = "pg_temp" },
 	{ "a large object", .pattern = " lo_(from_bytea|put|unlink)\\(" },
 	{ "the database's identity", .pattern = WRITE_TO "undo_log_identity" },
+	{ "NOTIFY", .pattern = STATEMENT "NOTIFY | pg_notify\\(" },
 	{ "PREPARE TRANSACTION", .pattern = STATEMENT "PREPARE TRANSACTION " },
 	{ "AND CHAIN", .pattern = STATEMENT "(COMMIT|ROLLBACK) AND CHAIN" },
 	{ "malformed transaction control",

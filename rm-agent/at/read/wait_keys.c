@@ -1,6 +1,7 @@
 #include "rm-agent/at/read/wait_keys.h"
 
 #include "base/os/clock.h"
+#include "rm-agent/at/read/effects.h"
 #include "rm-agent/at/read/lock_rows.h"
 #include "rm-agent/at/read/named_rows.h"
 #include "rm-agent/at/session/home.h"
@@ -420,6 +421,7 @@ bool wait_keys_may_repeat(const struct work *w)
 	static const char *const declare[] = { "DECLARE", NULL };
 
 	return w->st->n_into == 0 && w->st->kind != SQL_SESSION &&
+	       !effects_stores_result(w->script, w->st) &&
 	       !glance_starts(sql_text(w->script, w->st->span), declare) &&
 	       !(work_traits(w, w->st->span) &
 		 (SQL_IRREVERSIBLE | SQL_SETS_VARIABLE | SQL_WRITES));

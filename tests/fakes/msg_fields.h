@@ -43,7 +43,7 @@
 	  &(m)->sql,          &(m)->error_name,  &(m)->service,                \
 	  &(m)->method,       &(m)->key_id,      &(m)->message_key,            \
 	  &(m)->leader,       &(m)->label,       &(m)->receipts,               \
-	  &(m)->marks }
+	  &(m)->marks,        &(m)->outside_of }
 #define MSG_FLAGS(m)                                                           \
 	{ &(m)->ordered,       &(m)->topic,        &(m)->existed,              \
 	  &(m)->in_progress,   &(m)->compensation, &(m)->signs,                \
@@ -51,6 +51,6 @@
 	  &(m)->holder_hung,   &(m)->has_sibling,  &(m)->undo_precedes_begin,  \
 	  &(m)->needs_receipt, &(m)->knows_scans }
 #define MSG_N_NUMBERS 24
-#define MSG_N_TEXTS   31
+#define MSG_N_TEXTS   32
 
 #endif

@@ -261,7 +261,7 @@ static void test_rollback_works_outside_a_global_transaction(void **state)
 			assert_int_equal(
 				treaty_at_exec(
 					a.at,
-					fails ? "INSERT INTO pen VALUES (1, 0)"
+					fails ? "INSERT INTO pen VALUES (3, 0)"
 					      : steps[i],
 					NULL, 0, NULL),
 				fails ? TREATY_E_INVALID : TREATY_OK);

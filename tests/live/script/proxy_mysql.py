@@ -91,7 +91,7 @@ RECORDED = with_port(DIRECT, recorder.port)
 proxy = w.proxy("--lock-wait=60s", "--retry-for=60s", databases=[RECORDED + "?ssl=0"])
 PROXIED = proxy.dsn["mysql"]
 # For the cases about writes that pass unchecked without an xid.
-LAX = w.proxy("--strict=no", databases=[RECORDED + "?ssl=0"]).dsn["mysql"]
+LAX = w.proxy("--strict=no", "--wait-keys=no", databases=[RECORDED + "?ssl=0"]).dsn["mysql"]
 admin = Client(DIRECT)
 admin.run("CREATE DATABASE other", "CREATE TABLE other.t (id int PRIMARY KEY)")
 

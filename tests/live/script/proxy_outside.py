@@ -114,7 +114,8 @@ class Site:
 
     def dump(self) -> str:
         texts = ("id, ' ', balance, state", "account, name", "id, request, amount", "account, ' ', n")
-        return str([self.direct.send(f"SELECT CONCAT({c}) FROM {t} ORDER BY 1").values for t, c in zip(ROWS, texts)])
+        pairs = zip(ROWS, texts, strict=True)
+        return str([self.direct.send(f"SELECT CONCAT({c}) FROM {t} ORDER BY 1").values for t, c in pairs])
 
     def hold(self, change: str, **options: bool) -> str:
         xid = w.tc.api("transactions", {"name": "holder", "timeout_ms": 600000, **options})["xid"]

@@ -55,7 +55,8 @@ admin.sql("CREATE DATABASE other")
 proxy = w.proxy("--lock-wait", "10min", "--retry-for", "10min", "--message-max", "1000000")
 VIA = proxy.dsn["postgresql"]
 # For the cases about writes that pass unchecked without an xid.
-LAX = w.proxy("--strict=no", "--message-max", "1000000").dsn["postgresql"]
+LAX = w.proxy("--strict=no", "--wait-keys=no", "--message-max", "1000000").dsn["postgresql"]
+LENIENT = w.proxy("--strict=no", "--message-max", "1000000").dsn["postgresql"]
 relay = Relay(DIRECT)
 RELAYED = w.proxy(
     "--lock-wait", "10min", "--retry-for", "10min", databases=[with_port(DIRECT, relay.port) + "?sslmode=disable"]
@@ -273,6 +274,10 @@ def dialogues_are_as_direct():
     for name, steps in DIALOGUES.items():
         direct, left = play(Client(DIRECT), steps)
         check(name + ", passing", play(Client(LAX), steps) == (direct, left))
+        replies, rows_outside = play(Client(LENIENT), steps)
+        for step, wanted, got in zip(steps, direct, replies, strict=True):
+            check(name + ", without an xid", essential(got) == essential(wanted), step, wanted, got)
+        check(name + ": rows without an xid", rows_outside == left, rows_outside, left)
         before, xid = fill(), w.begin()
         replies, rows_in_xid = play(joined(xid), steps)
         for step, wanted, got in zip(steps, direct, replies, strict=True):
@@ -327,7 +332,7 @@ def a_migration_invalidates_a_prepared_result():
 
 
 def bytes_pass_untouched():
-    lax = w.proxy("--strict=no", databases=[with_port(DIRECT, relay.port) + "?sslmode=disable"])
+    lax = w.proxy("--strict=no", "--wait-keys=no", databases=[with_port(DIRECT, relay.port) + "?sslmode=disable"])
     client, sent, received = Client(lax.dsn["postgresql"]), b"", []
     record = relay.of(client)
     start, answered = len(record.sent), len(record.received)

@@ -97,9 +97,9 @@ static void test_the_field_lists_of_this_test_are_complete(void **state)
 
 	(void)state;
 	/* type, id, and the flags (all but id padded to 8): ordered; holder_hung; topic;
-	 * existed, generated_key, maybe_crash and in_progress; compensation; signs; undo_precedes_begin. List, how many of it are shared, and
+	 * existed, generated_key, maybe_crash and in_progress; compensation; signs; undo_precedes_begin; needs_receipt. List, how many of it are shared, and
 	 * schedule. */
-	assert_int_equal(sizeof(struct msg), bytes + 14 * 8);
+	assert_int_equal(sizeof(struct msg), bytes + 15 * 8);
 }
 
 static void test_random_messages_come_back_as_they_went(void **state)

@@ -657,6 +657,14 @@ static bool has_met_rows(const struct work *statement)
 				   statement->done.warnings > 0));
 }
 
+/* UPDATE IGNORE may have skipped a row for a duplicate of a value that nothing names. */
+static bool may_have_skipped(const struct work *statement)
+{
+	return statement->st->kind == SQL_UPDATE &&
+	       statement->st->on_conflict == SQL_CONFLICT_IGNORE &&
+	       statement->done.warnings > 0;
+}
+
 int named_keys_collect(const struct work *statement, uint64_t n_locked,
 		       struct statement_check *check)
 {
@@ -667,10 +675,6 @@ int named_keys_collect(const struct work *statement, uint64_t n_locked,
 	const bool writes = work_writes(statement);
 	const bool fires =
 		writes && scans_has_reading_trigger(statement->target);
-	/* IGNORE may have skipped a row for a duplicate of a value that nothing names. */
-	const bool skips_duplicates = st->kind == SQL_UPDATE &&
-				      st->on_conflict == SQL_CONFLICT_IGNORE &&
-				      statement->done.warnings > 0;
 	const bool met_rows = has_met_rows(statement);
 	const int error = statement->failed ? db_error(at->db)->native : 0;
 	const bool has_child = error == ER_ROW_IS_REFERENCED ||
@@ -718,7 +722,8 @@ int named_keys_collect(const struct work *statement, uint64_t n_locked,
 		rc = add_written_keys(&w, &e, is_duplicate ? &duplicate : NULL,
 				      &keys, &check->is_unnamed);
 	if (rc == OK)
-		rc = add_tables(&w, &e, &scans, n_locked, skips_duplicates);
+		rc = add_tables(&w, &e, &scans, n_locked,
+				may_have_skipped(statement));
 	if (rc == OK)
 		rc = scans_add_noted(&scans, &w, false);
 	if (rc == OK)

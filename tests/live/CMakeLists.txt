@@ -228,6 +228,10 @@ live_script(cli_purge ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>
 live_script(dirty_rows ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(versions ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(undeclared ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
+add_test(NAME live/debezium_outbox
+         COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/debezium/outbox.py
+                 ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy> ${treaty_BINARY_DIR}/debezium)
+set_tests_properties(live/debezium_outbox PROPERTIES LABELS extra TIMEOUT 900 ENVIRONMENT SERVERS_MARIADB=mysql)
 live_script(proxy_environment ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_sql_side ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_run ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)

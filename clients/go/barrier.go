@@ -137,17 +137,26 @@ type local[T any] struct {
 
 	pending *pendingRow[T]
 	results *resultTable
+	scopes  [2]*scope.Scope // of the statements in tx, and of those on other connections
 }
 
-// transact runs work in a local transaction and commits unless it fails. The
+// transact is guard for the barrier's own statements alone.
+func (b *Barrier[T]) transact(ctx context.Context, work func(context.Context, local[T]) error) error {
+	return b.guard(ctx, "", work)
+}
+
+// guard runs the work of a call for gid in a local transaction, and commits unless it fails. The
 // context is in no global transaction, or AT mode would undo the barrier's rows
 // and the work a second time.
-func (b *Barrier[T]) transact(ctx context.Context, work func(context.Context, local[T]) error) (err error) {
+func (b *Barrier[T]) guard(ctx context.Context, gid string, work func(context.Context, local[T]) error) (err error) {
 	statements, err := b.dialect.barrierSQL(b.Table)
 	if err != nil {
 		return err
 	}
-	ctx = Outside(ctx)
+	// Statements in tx keep the scope of its Begin, so only other connections see the second one.
+	own, behind := scope.Of(ctx).Outside(), &scope.Scope{BehindBarrier: true, BarrierGID: gid}
+	own.BarrierGID = gid
+	ctx = scope.With(ctx, own)
 	tx, err := b.db.Begin(ctx)
 	if err != nil {
 		return fmt.Errorf("treaty: beginning the local transaction: %w", err)
@@ -162,13 +171,29 @@ func (b *Barrier[T]) transact(ctx context.Context, work func(context.Context, lo
 		}
 	}()
 	defer b.db.Rollback(ctx, tx)
-	// Statements in tx keep the scope of its Begin, so only other connections see this one.
-	behind := scope.With(ctx, &scope.Scope{BehindBarrier: true})
-	if err := work(behind, local[T]{b.db, statements, tx, &a, b.results}); err != nil {
+	l := local[T]{b.db, statements, tx, &a, b.results, [2]*scope.Scope{own, behind}}
+	if err := l.checkConflicts(work(scope.With(ctx, behind), l)); err != nil {
 		return err
 	}
 	a.checkPartial = false
 	return b.db.Commit(ctx, tx)
+}
+
+// checkConflicts takes the work's result. After a swallowed lock conflict it returns a conflict,
+// also in place of a refusal, so that the call repeats.
+func (l local[T]) checkConflicts(err error) error {
+	_, refuses := errors.AsType[*Refusal](err)
+	switch {
+	case !l.scopes[0].HasNotedConflict() && !l.scopes[1].HasNotedConflict() || errors.Is(err, errInProgress):
+		return err
+	case err == nil:
+		return fmt.Errorf("treaty: %w, and the work has ignored it", scope.ErrSwallowedConflict)
+	case refuses:
+		return fmt.Errorf("treaty: %w, so this refusal does not count: %v", scope.ErrSwallowedConflict, err)
+	case IsConflict(err):
+		return err
+	}
+	return fmt.Errorf("%w (%w)", err, scope.ErrSwallowedConflict)
 }
 
 // insert reports whether it inserted the row. If another open transaction has
@@ -200,6 +225,9 @@ func (l local[T]) reason(ctx context.Context, c *Call) (string, error) {
 // transaction, such as a deadlock on MySQL. COMMIT would succeed and store nothing.
 // A rollback fence or a duplicate may have taken the row's place.
 func (l local[T]) confirmIntact(ctx context.Context, c *Call) error {
+	if err := l.checkConflicts(nil); err != nil {
+		return err
+	}
 	ownID := l.pending.rowID
 	if c.Op != "msg" { // a sender has no retry that could find its work done
 		l.pending.checkPartial = false

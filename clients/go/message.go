@@ -191,7 +191,7 @@ func (b *Barrier[T]) Send(ctx context.Context, c *Client, m Message, work func(c
 			c.cleanup(prepared.request("abort"), "the check-back drops the message")
 		}
 	}()
-	err := b.transact(ctx, func(ctx context.Context, tx local[T]) error {
+	err := b.guard(ctx, state.XID, func(ctx context.Context, tx local[T]) error {
 		first, err := tx.insert(ctx, senderCall(state.XID), "msg", "msg")
 		if err != nil {
 			return err

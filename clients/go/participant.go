@@ -74,7 +74,7 @@ func (b *Barrier[T]) Handler(p Participant[T]) http.Handler {
 		if err != nil {
 			return nil, err
 		}
-		err = b.transact(ctx, func(ctx context.Context, tx local[T]) error {
+		err = b.guard(ctx, call.XID, func(ctx context.Context, tx local[T]) error {
 			verdict, err := tx.enterAlone(ctx, call)
 			var result any
 			switch {

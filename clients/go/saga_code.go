@@ -696,7 +696,7 @@ func (f *Flow[T]) act(plan sagaPlan, entry *journalEntry, scratch any, action fu
 		ctx, cancel = context.WithDeadline(ctx, f.began.Add(timeout))
 		defer cancel()
 	}
-	err := f.barrier.transact(ctx, func(ctx context.Context, tx local[T]) error {
+	err := f.barrier.guard(ctx, f.call.XID, func(ctx context.Context, tx local[T]) error {
 		if verdict, err := tx.enterAlone(ctx, f.call); err != nil {
 			return err
 		} else if verdict != verdictRun {
@@ -764,7 +764,7 @@ func (f *Flow[T]) undo(entry *journalEntry, undo func(context.Context, T) error)
 			return err
 		}
 	}
-	err := f.barrier.transact(f.ctx, func(ctx context.Context, tx local[T]) error {
+	err := f.barrier.guard(f.ctx, f.call.XID, func(ctx context.Context, tx local[T]) error {
 		if verdict, err := tx.enterAlone(ctx, f.call); err != nil || verdict == verdictDuplicate {
 			return err
 		}

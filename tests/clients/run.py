@@ -22,6 +22,7 @@ from functools import cache
 
 sys.dont_write_bytecode = True
 import barrier_cases  # noqa: E402, F401
+import barrier_wait_cases  # noqa: E402, F401
 import block_cases  # noqa: E402, F401
 import capacity_cases  # noqa: E402, F401
 import cases  # noqa: E402

@@ -7,10 +7,12 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"treaty.invalid/treaty"
+	"treaty.invalid/treaty/internal/scope"
 )
 
 // NewBarrier returns the barrier of a participant whose data is in the pool's
-// database. The pool may come from [NewPool] or from [pgxpool.New].
+// database. If global transactions write its tables, the pool must come from
+// [NewPool]; otherwise [pgxpool.New] will do.
 func NewBarrier(pool *pgxpool.Pool) *treaty.Barrier[pgx.Tx] {
 	return treaty.NewBarrier[pgx.Tx](database{pool}, treaty.PostgreSQL)
 }
@@ -22,11 +24,11 @@ func (database) Commit(ctx context.Context, tx pgx.Tx) error   { return tx.Commi
 func (database) Rollback(ctx context.Context, tx pgx.Tx) error { return tx.Rollback(ctx) }
 
 func (database) Exec(ctx context.Context, tx pgx.Tx, query string, args ...any) (int64, error) {
-	tag, err := tx.Exec(ctx, query, args...)
+	tag, err := tx.Exec(scope.OwnSQL(ctx), query, args...)
 	return tag.RowsAffected(), err
 }
 
 func (database) QueryString(ctx context.Context, tx pgx.Tx, query string, args ...any) (s string, err error) {
-	err = tx.QueryRow(ctx, query, args...).Scan(&s)
+	err = tx.QueryRow(scope.OwnSQL(ctx), query, args...).Scan(&s)
 	return s, err
 }

@@ -4,7 +4,7 @@
 // [NewPool] and [Configure] give connections whose local transactions join the
 // global transaction of the caller's context. Their DSN must point to
 // treaty-proxy, or to a database with capture; with any other, every statement
-// fails. [NewBarrier] guards TCC, saga and message participants, and needs neither.
+// fails. [NewBarrier] guards TCC, saga and message participants.
 package treatypgx
 
 import (

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"math"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -50,7 +51,16 @@ type watch struct {
 	statement *scope.Statement
 	copies    bool // pgx writes and reads at the same time, so nothing is held or recorded
 	response
-	request []byte // up to one byte more than replayMax
+	request []byte // up to one byte more than the limit
+}
+
+// limit returns the size of the largest request that the wire repeats. The server reads a write by key
+// whole before it sends any result, so that one cannot deadlock.
+func (s *watch) limit() int {
+	if s.statement.ByKey {
+		return math.MaxInt32 - 1
+	}
+	return replayMax
 }
 
 // response is the server's answer to one request. A call makes several if pgx prepares or deallocates.
@@ -97,7 +107,7 @@ func (w *wire) Write(p []byte) (int, error) {
 		return len(p), nil
 	}
 	if s := w.watch.Load(); s != nil && !s.copies {
-		s.request = append(s.request, p[:min(len(p), replayMax+1-len(s.request))]...)
+		s.request = append(s.request, p[:min(len(p), max(0, s.limit()+1-len(s.request)))]...)
 	}
 	return w.socket.Write(p)
 }
@@ -219,7 +229,7 @@ func (w *wire) finish(s *watch) {
 		return
 	}
 	state := scope.SQLState(s.err) // Finish rewrites the cancel of a deadlock's victim
-	again, err := s.statement.Finish(replayer{w, s.request}, s.changed, !s.streaming && isReplayable(s.request), s.err)
+	again, err := s.statement.Finish(replayer{w, s.request}, s.changed, !s.streaming && len(s.request) <= s.limit() && isReplayable(s.request), s.err)
 	if again {
 		s.response = response{}
 		w.watch.Store(s)
@@ -242,10 +252,10 @@ func (w *wire) finish(s *watch) {
 	}
 }
 
-// isReplayable is false for a request that the wire has not seen whole, and for one that binds
+// isReplayable is false for a request that the wire has not seen, and for one that binds
 // the unnamed statement of an earlier request, which the wire's own queries have replaced.
 func isReplayable(request []byte) bool {
-	return len(request) > headerSize && len(request) <= replayMax && !(request[0] == 'B' && bytes.HasPrefix(request[headerSize:], []byte{0, 0}))
+	return len(request) > headerSize && !(request[0] == 'B' && bytes.HasPrefix(request[headerSize:], []byte{0, 0}))
 }
 
 func (w *wire) deliver(message pgproto3.BackendMessage) {

@@ -5,10 +5,11 @@ import (
 	"database/sql"
 
 	"treaty.invalid/treaty"
+	"treaty.invalid/treaty/internal/scope"
 )
 
 // NewBarrier returns the barrier of a participant whose data is in db.
-// db may come from [Open] or from [sql.Open].
+// If global transactions write its tables, db must come from [Open]; otherwise [sql.Open] will do.
 func NewBarrier(db *sql.DB, dialect treaty.Dialect) *treaty.Barrier[*sql.Tx] {
 	if dialect == treaty.MySQL {
 		return treaty.NewBarrier[*sql.Tx](&mysqlDatabase{database: database{db}}, dialect)
@@ -23,7 +24,7 @@ func (database) Commit(_ context.Context, tx *sql.Tx) error   { return tx.Commit
 func (database) Rollback(_ context.Context, tx *sql.Tx) error { return tx.Rollback() }
 
 func (database) Exec(ctx context.Context, tx *sql.Tx, query string, args ...any) (int64, error) {
-	result, err := tx.ExecContext(ctx, query, args...)
+	result, err := tx.ExecContext(scope.OwnSQL(ctx), query, args...)
 	if err != nil {
 		return 0, err
 	}
@@ -43,6 +44,6 @@ func (database) Insert(ctx context.Context, tx *sql.Tx, query string, args ...an
 }
 
 func (database) QueryString(ctx context.Context, tx *sql.Tx, query string, args ...any) (s string, err error) {
-	err = tx.QueryRowContext(ctx, query, args...).Scan(&s)
+	err = tx.QueryRowContext(scope.OwnSQL(ctx), query, args...).Scan(&s)
 	return s, err
 }

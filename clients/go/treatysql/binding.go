@@ -34,7 +34,7 @@ func (c ownConn) Binding(_ context.Context, query string) scope.Binding {
 		c.binding = &binding
 	}
 	binding := *c.binding
-	binding.Query = query
+	binding.Query, binding.HidesCount = query, c.hidesCount
 	for _, arg := range c.args {
 		if arg.Name != "" {
 			return scope.Binding{}

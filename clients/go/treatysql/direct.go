@@ -39,7 +39,8 @@ func runDirect[R any](ctx context.Context, c *conn, query string, args []driver.
 	if c.tx != nil {
 		ctx = c.direct.Continue(ctx, c.tx.ctx)
 	}
-	own, issued := ownConn{conn: c, args: args}, scope.Issue(args, query)
+	_, isQuery := any(&result).(*driver.Rows)
+	own, issued := ownConn{conn: c, args: args, hidesCount: isQuery}, scope.Issue(args, query)
 	st, err := c.direct.Start(ctx, own, query)
 	for again := err == nil; again; {
 		changed := true
@@ -56,6 +57,7 @@ func runDirect[R any](ctx context.Context, c *conn, query string, args []driver.
 						c.noteResult(st.Scope(), issued, &result, nil)
 						return result, nil // the rows finish the statement
 					}
+					changed = !st.ByKey || len(ahead.ahead) > 0
 				}
 			}
 		}
@@ -92,6 +94,8 @@ type ownConn struct {
 	*conn
 	open driver.Tx           // if the driver must learn of a rollback
 	args []driver.NamedValue // of the application's statement
+
+	hidesCount bool // that statement is a Query
 }
 
 func (ownConn) Status() scope.Status { return scope.Unknown }

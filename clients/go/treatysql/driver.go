@@ -3,7 +3,7 @@
 // [Open] and [Wrap] give a database whose local transactions join the global
 // transaction of the caller's context. Its DSN must point to treaty-proxy, or to
 // a PostgreSQL database with capture; with any other, every statement fails.
-// [NewBarrier] guards TCC, saga and message participants, and needs neither.
+// [NewBarrier] guards TCC, saga and message participants.
 //
 // Always call the methods that take a context. The others, such as
 // [sql.DB.Exec] and [sql.DB.Begin], are unbound, so their writes are refused.

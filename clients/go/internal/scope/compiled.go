@@ -1,6 +1,7 @@
 package scope
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"reflect"
@@ -30,6 +31,8 @@ type Binding struct {
 	Inlines bool
 	// Rereads is true if the hook can drop the result and send the query again.
 	Rereads bool
+	// HidesCount is true if the hook learns how many rows a write has changed only from the rows that it returns.
+	HidesCount bool
 }
 
 // compiledProbe is a result of treaty_at.compile_text().
@@ -139,7 +142,8 @@ func (st *Statement) checkPlainRead(conn Conn, repeatable bool) (again bool, _ e
 	if isClear, err := st.isClear(conn, "after_text"); isClear || err != nil {
 		return false, err
 	} else if !repeatable {
-		return false, fmt.Errorf("%w: a read of %s may have seen an undecided row; roll back and try again", ErrConflict, st.scope.XID)
+		return false, fmt.Errorf("%w: a read of %s may have seen an undecided row; roll back and try again",
+			ErrConflict, cmp.Or(st.scope.XID, "outside code"))
 	}
 	err := st.probePlans(conn)
 	return err == nil, err

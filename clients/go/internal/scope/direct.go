@@ -112,6 +112,7 @@ type Target struct {
 	direct   atomic.Bool  // it has capture, of captureVersionMin or later
 	version  atomic.Int64 // of capture's functions, when a connection last asked
 	compiled probeCache
+	routines atomic.Pointer[writingRoutines]
 }
 
 // Direct does the proxy's job for one connection to a PostgreSQL server with
@@ -120,7 +121,7 @@ type Target struct {
 // A local transaction joins before its first statement that can write, and is
 // sealed and registered before its COMMIT. A statement in autocommit is wrapped
 // in a local transaction of its own. After a locking statement, the local transaction
-// waits for the global transactions that hold the locked rows.
+// waits for the global transactions that hold the locked rows. outside.go has the statements without an xid.
 type Direct struct {
 	target  *Target
 	status  Status // as far as the statements tell
@@ -140,6 +141,8 @@ type local struct {
 	joined       bool        // it has joined scope.XID
 	rejoin       bool        // a ROLLBACK TO may have undone that
 	hooked       bool        // by its last join, the server waits and keeps locks within each statement
+	guards       bool        // it has had a guarded statement
+	entry        string      // its last call of enter_outside(), for which rejoin and hooked count too
 	mark         string      // the last SET LOCAL treaty.strict, or "?" after a ROLLBACK TO
 	wroteOutside bool
 	cursorLock   Lock    // of the cursors that it has declared
@@ -208,7 +211,12 @@ type Statement struct {
 	Waits bool
 	// Probes is true once the session has begun to plan the statement. An error of Start is then the statement's own.
 	Probes bool
+	// ByKey is true if Finish needs to know whether the statement has changed a row, and repeats it if not.
+	// It implies Watched.
+	ByKey bool
 
+	guarded         bool // it has no xid, and waits all the same
+	marks           bool // its wrapper lets a strict role write without an xid
 	direct          *Direct
 	ctx             context.Context
 	scope           *Scope
@@ -285,7 +293,7 @@ func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
 		return err
 	}
 	switch {
-	case st.Kind == TextCommit && l.joined:
+	case st.Kind == TextCommit && (l.joined || l.refusal != nil):
 		return d.prepareCommit(ctx, conn)
 	case st.Kind == TextCommit || st.Kind == TextRollback || st.Kind == TextRollbackTo || st.Kind == TextEscape:
 		return nil
@@ -298,11 +306,19 @@ func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
 		return err
 	}
 	outside := s.XID == "" && set != unboundSet && d.strict != "off"
-	if d.status == Unknown && (s.XID != "" || outside) {
+	if s.XID == "" {
+		if st.guarded, err = st.isGuarded(conn); err != nil {
+			return err
+		}
+	}
+	if d.status == Unknown && (s.XID != "" || outside || st.guarded) {
 		if err := d.learnStatus(ctx, conn); err != nil {
 			return err
 		}
 		return d.start(conn, st, queries)
+	}
+	if err := st.chooseByKey(conn); err != nil {
+		return err
 	}
 	if d.status == Idle {
 		switch {
@@ -316,16 +332,15 @@ func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
 			}
 		case s.XID != "" && st.Kind == TextQuery:
 			if err = st.countInFlight(); err == nil {
-				err = st.wrap(conn)
+				err = st.startWrapped(conn)
 			}
-			if err == nil {
-				err = st.probeWrapped(conn)
+		default:
+			if outside && st.ChangesRows {
+				st.marks, err = d.isStrict(ctx, conn)
 			}
-			if err == nil {
-				st.planWait()
-			}
-		case outside && st.ChangesRows:
-			if outside, err = d.isStrict(ctx, conn); outside {
+			if err == nil && st.guarded && !st.ByKey {
+				err = st.startWrapped(conn)
+			} else if st.marks {
 				err = st.wrap(conn)
 			}
 		}
@@ -345,7 +360,10 @@ func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
 		return nil
 	} else if s.XID == "" {
 		l.adopt(ctx, s)
-		return d.mark(ctx, conn, outside)
+		if err := d.mark(ctx, conn, outside); err != nil {
+			return err
+		}
+		return st.startOutside(conn)
 	} else if l.wroteOutside {
 		return fmt.Errorf("treaty: the open local transaction has written outside any global transaction, so it cannot join %s; end it first", s.XID)
 	}
@@ -515,14 +533,26 @@ func (st *Statement) wrap(conn Conn) error {
 	st.Wrapped, st.Watched, d.status = true, true, Open
 	st.Waits, st.awaitsLocks, st.probesAgain = false, false, false // a repeat may have the hook
 	d.local.adopt(st.ctx, st.scope)
-	if st.scope.XID == "" {
-		return conn.Exec(st.ctx, "BEGIN; SET LOCAL treaty.strict = off"+st.scope.nameEnclosing())
+	begin := "BEGIN"
+	if st.marks {
+		begin += "; SET LOCAL treaty.strict = off" + st.scope.nameEnclosing()
 	}
-	return d.join(st.ctx, conn, "BEGIN; ", st.scope)
+	if d.local.guards = st.guarded && !st.ByKey; st.scope.XID == "" && !d.local.guards {
+		return conn.Exec(st.ctx, begin)
+	}
+	return d.join(st.ctx, conn, begin+"; ", st.scope)
 }
 
+// join joins the scope's global transaction, or calls enter_outside() if it has none.
 func (d *Direct) join(ctx context.Context, conn Conn, begin string, s *Scope) error {
 	if err := d.learnReads(ctx, conn); err != nil {
+		return d.noteUninstall(err)
+	} else if s.XID == "" {
+		entry := s.entry()
+		hooked, err := count(ctx, conn, begin+"SELECT WHERE "+entry)
+		if err == nil {
+			d.local.entry, d.local.rejoin, d.local.hooked = entry, false, hooked == 1
+		}
 		return d.noteUninstall(err)
 	} else if d.probes == "on" {
 		begin += "SET LOCAL treaty.probes = on; "
@@ -533,21 +563,23 @@ func (d *Direct) join(ctx context.Context, conn Conn, begin string, s *Scope) er
 		calls += ", pg_catalog.set_config('treaty.queue', 'on', true)"
 	}
 	calls += ", pg_catalog.set_config('treaty.keeps', 'on', true)"
-	var hooked int64
-	var err error
-	if counter, ok := conn.(Counter); ok {
-		// Of several statements, database/sql may give only the last one's count. OFFSET keeps the test after the join.
-		hooked, err = counter.Count(ctx, begin+"SELECT FROM (SELECT "+calls+
-			", pg_catalog.current_setting('treaty.hooked', true) AS hooked OFFSET 0) joined WHERE hooked = '"+s.XID+"'")
-	} else {
-		err = conn.Exec(ctx, begin+"SELECT "+calls)
-	}
+	// Of several statements, database/sql may give only the last one's count. OFFSET keeps the test after the join.
+	hooked, err := count(ctx, conn, begin+"SELECT FROM (SELECT "+calls+
+		", pg_catalog.current_setting('treaty.hooked', true) AS hooked OFFSET 0) joined WHERE hooked = '"+s.XID+"'")
 	if err == nil {
 		d.local.joined, d.local.rejoin, d.local.hooked = true, false, hooked == 1
 	} else if SQLState(err) == "0A000" {
 		d.probes = "" // treaty.reads may be new
 	}
 	return d.noteUninstall(err)
+}
+
+// count returns the number of rows of the text's last statement, or 0 unless conn is a Counter.
+func count(ctx context.Context, conn Conn, sql string) (int64, error) {
+	if counter, ok := conn.(Counter); ok {
+		return counter.Count(ctx, sql)
+	}
+	return 0, conn.Exec(ctx, sql)
 }
 
 // noteUninstall takes the result of a call of capture's functions. If they are gone, the pool looks for capture anew.
@@ -626,6 +658,12 @@ func (st *Statement) Finish(conn Conn, changed, repeatable bool, err error) (aga
 		return false, err
 	}
 	d.local.savepoints.note(st.Kind, st.queries, err)
+	if st.guarded && repeatable {
+		if again, err = st.restartOutside(conn, changed, err); again {
+			st.sent = time.Now()
+			return true, nil
+		}
+	}
 	if err != nil && st.Watched {
 		err = d.awaitCauses(st.ctx, conn, st, st.sent, err)
 	} else if err == nil && st.Waits {
@@ -642,11 +680,7 @@ func (st *Statement) Finish(conn Conn, changed, repeatable bool, err error) (aga
 	if st.Wrapped {
 		err = st.commit(conn, err)
 		if repeatable && st.awaitRepeat(err) {
-			if err = st.wrap(conn); err == nil {
-				err = st.probeWrapped(conn)
-			}
-			if err == nil {
-				st.planWait()
+			if err = st.startWrapped(conn); err == nil {
 				st.sent = time.Now()
 				return true, nil
 			} else if st.Wrapped {
@@ -696,7 +730,7 @@ func (st *Statement) commit(conn Conn, err error) error {
 
 // awaitRepeat reports whether a wrapped statement is to run again, after the backoff.
 func (st *Statement) awaitRepeat(err error) bool {
-	if err == nil || st.scope.XID == "" || pgField(err, "Hint") != repeatHint {
+	if err == nil || st.scope.XID == "" && !st.guarded || pgField(err, "Hint") != repeatHint {
 		return false
 	}
 	if st.scope.Queues.Load() && rowOf(err) != "" {

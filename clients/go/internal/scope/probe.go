@@ -16,7 +16,7 @@ const (
 	explainPrefix = "EXPLAIN (VERBOSE, FORMAT JSON) "
 	explainedMax  = 100 // statements of a batch
 
-	rereadVersion = 6 // the first with after_read_or_repeat() and after_error()
+	rereadVersion = 6 // the first with after_read_or_repeat(), after_error() and enter_outside()
 	rereadsMax    = 10
 )
 
@@ -71,7 +71,7 @@ func (d *Direct) learnReads(ctx context.Context, conn Conn) error {
 
 // probe waits for the present holders, or leaves that to Finish for a plain SELECT.
 func (st *Statement) probe(conn Conn) (err error) {
-	// Capture finds the rows to keep locked by the plan, so a locking statement probes even if reads do not wait.
+	// Capture finds the rows to keep locked by the plan, so under an xid a locking statement probes even if reads do not wait.
 	if st.direct.local.hooked || st.direct.probes != "on" && st.Lock == NoLock || st.Scans == NoScan {
 		return nil
 	}
@@ -80,6 +80,9 @@ func (st *Statement) probe(conn Conn) (err error) {
 		if err := conn.Exec(st.ctx, "SET LOCAL treaty.nowait = on"); err != nil {
 			return err
 		}
+	}
+	if st.direct.probes != "on" && st.guarded {
+		return nil
 	}
 	explainer, ok := conn.(Explainer)
 	if !ok {
@@ -242,19 +245,22 @@ func mayChangeSession(text Text, query string) bool {
 	return false
 }
 
-// probeWrapped is probe in a wrapper, which it repeats if a holder rolls back.
-func (st *Statement) probeWrapped(conn Conn) error {
+// startWrapped opens a wrapper and probes in it. It repeats both if a holder rolls back.
+func (st *Statement) startWrapped(conn Conn) error {
 	for {
+		if err := st.wrap(conn); err != nil {
+			return err
+		}
 		err := st.probe(conn)
-		if err == nil || pgField(err, "Hint") != repeatHint {
+		if err == nil {
+			st.planWait()
+		}
+		if pgField(err, "Hint") != repeatHint {
 			return err
 		}
 		conn.Rollback()
 		st.direct.end(err, true)
 		if st.Wrapped = false; !st.awaitRepeat(err) {
-			return err
-		}
-		if err := st.wrap(conn); err != nil {
 			return err
 		}
 	}

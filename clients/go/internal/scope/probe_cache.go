@@ -29,6 +29,8 @@ type probeEntry struct {
 	uses, found int
 	probe       *compiledProbe
 	compileAt   time.Time
+	byKey       bool      // the last answer of is_by_key()
+	askAt       time.Time // zero until outside code has used the text
 }
 
 // update calls change with the text's entry, if there is one.
@@ -45,16 +47,36 @@ func (c *probeCache) update(key probeKey, change func(*probeEntry)) {
 func (c *probeCache) count(key probeKey) {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
+	c.entryOf(key).uses++
+}
+
+// entryOf adds the text's entry if it is missing. The caller holds the mutex.
+func (c *probeCache) entryOf(key probeKey) *probeEntry {
 	if c.entries == nil {
 		c.entries = map[probeKey]*list.Element{}
 	}
 	if c.entries[key] == nil {
 		c.entries[key] = c.recent.PushFront(&probeEntry{key: key})
 	}
-	c.entries[key].Value.(*probeEntry).uses++
+	c.recent.MoveToFront(c.entries[key])
 	if len(c.entries) > cachedTextsMax {
 		delete(c.entries, c.recent.Remove(c.recent.Back()).(*probeEntry).key)
 	}
+	return c.entries[key].Value.(*probeEntry)
+}
+
+// lookUpByKey counts a use by outside code, and reports whether the text is a write by key.
+// If due is true, which it never is at the first use, this caller alone asks the server.
+func (c *probeCache) lookUpByKey(key probeKey, now time.Time) (byKey, due bool) {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	e := c.entryOf(key)
+	if e.askAt.IsZero() {
+		e.askAt = now
+	} else if due = !now.Before(e.askAt); due {
+		e.askAt = now.Add(probeLifetime)
+	}
+	return e.byKey, due
 }
 
 // lookUp returns the text's probe or nil. If due is true, this caller alone compiles it and calls store.

@@ -73,6 +73,8 @@ type Scope struct {
 	Execution *Execution
 	// BehindBarrier marks the context of a barrier's work. The barrier's own local transaction has another scope.
 	BehindBarrier bool
+	// BarrierGID is the gid of a barrier's call, in both of those scopes. It is empty if the application has no work there.
+	BarrierGID string
 	// Failed keeps the block from committing after a part of the transaction
 	// has failed, even if the rollback did not reach the coordinator.
 	Failed atomic.Bool

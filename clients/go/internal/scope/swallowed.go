@@ -80,7 +80,7 @@ func Issue(values any, queries ...string) Issued {
 
 // NotesConflicts reports whether NoteResult has any effect. It accepts a nil receiver.
 func (s *Scope) NotesConflicts() bool {
-	return s != nil && s.XID != "" && (s.Kind == Block || s.Kind == Request)
+	return s != nil && (s.XID != "" && (s.Kind == Block || s.Kind == Request) || s.BarrierGID != "")
 }
 
 // HasNotedConflict reports whether a statement has met a lock conflict, and has not succeeded since.

@@ -62,6 +62,11 @@ type Text struct {
 	// StatesWrite is true if the keywords of one say that it writes, also as MySQL's SQL.
 	StatesWrite bool
 
+	AccessesRows  bool // one reads or writes rows, and is neither DDL nor maintenance
+	WritesOrLocks bool // such a one is a write, a CALL, a DO or a COPY FROM, or has a Lock
+	SingleChange  bool // it is one UPDATE or DELETE, without WITH
+	Returns       bool // one has a RETURNING clause
+
 	Scans      Scan
 	Lock       Lock
 	CursorLock Lock // of the cursors that it declares, which lock rows as they are read
@@ -86,6 +91,7 @@ func Describe(backslashes bool, queries ...string) Text {
 	if t.Scans != NoScan && (statements > 1 || startsEmpty) {
 		t.Scans = ScansTables
 	}
+	t.SingleChange = t.SingleChange && statements == 1
 	if statements > 1 && t.Kind > TextQuery {
 		t.Kind = TextEscape
 	}
@@ -140,6 +146,7 @@ func (t *Text) add(l *lexer) bool {
 		stdin = stdin || oneOf(token, "STDIN") && oneOf(previous, "FROM")
 		selects = selects || oneOf(token, "SELECT", "TABLE")
 		to = to || oneOf(token, "TO")
+		t.Returns = t.Returns || oneOf(token, "RETURNING") && previous != "."
 		if oneOf(token, "NOWAIT") && (lock != NoLock || oneOf(previous, "MODE")) { // MariaDB has LOCK IN SHARE MODE
 			t.NoWait = t.NoWait || !oneOf(head[0], "LOCK")
 		}
@@ -199,7 +206,11 @@ func (t *Text) add(l *lexer) bool {
 		t.addQuery()
 		t.Writes = t.Writes || writes
 		t.MayWrite = t.MayWrite || runs || parenthesis
-		t.ChangesRows = t.ChangesRows || runs || parenthesis && oneOf(first, "SELECT", "WITH", "VALUES", "TABLE", "DECLARE", "EXPLAIN")
+		accesses := runs || oneOf(first, "SELECT", "WITH", "VALUES", "TABLE", "DECLARE", "EXPLAIN")
+		t.ChangesRows = t.ChangesRows || runs || parenthesis && accesses
+		t.AccessesRows = t.AccessesRows || accesses
+		t.WritesOrLocks = t.WritesOrLocks || writes || oneOf(first, "CALL", "DO") || oneOf(first, "COPY") && !to || accesses && lock != NoLock
+		t.SingleChange = oneOf(first, "UPDATE", "DELETE")
 		t.CopiesIn = t.CopiesIn || stdin && oneOf(first, "COPY")
 	}
 	return true

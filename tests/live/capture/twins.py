@@ -5,7 +5,7 @@ usage: twins.py SOURCE TREATYD TREATY TREATY_PROXY [WORD…]
 
 Twin databases, one with the extension and one without, get the same random holders, rivals and DDL. They must
 return and store the same. The oracle is a third database, without Treaty, which gets only what is decided:
-a global transaction that does not wait must get its result. SEEDS schemas from SEED on have ROUNDS rounds each.
+a global transaction, a write or a locking read that does not wait must get its result. SEEDS schemas from SEED on have ROUNDS rounds each.
 
 Two intended differences are left out: treaty_at.former, in which C stores fewer images, and the statements
 in functions and triggers, which wait only with the hook (hook.py).
@@ -13,6 +13,7 @@ in functions and triggers, which wait only with the hook (hook.py).
 
 import json
 import os
+import re
 from collections import Counter
 from dataclasses import dataclass, field, replace
 from random import Random
@@ -55,6 +56,10 @@ class Work:
     level: str = "read committed"
     reads_wait: bool = True
     prepare: str = "SELECT"
+
+    def waits(self) -> bool:
+        """Without an xid, DDL and plain reads send no probe."""
+        return bool(self.xid) or any(re.search(r"\b(INSERT|UPDATE|DELETE|SHARE)\b", text) for text in self.statements)
 
 
 @dataclass
@@ -101,11 +106,14 @@ class Twin:
         session.sql(f"DEALLOCATE ALL; {work.prepare}")
         setup = f"{work.setup}; SET LOCAL treaty.reads = {'wait' if work.reads_wait else 'undecided'}"
         if not work.xid:
-            session.sql(f"BEGIN ISOLATION LEVEL {work.level}; {setup}")
+            enters = work.waits() and not self.is_native  # the extension does that itself
+            session.sql(
+                f"BEGIN ISOLATION LEVEL {work.level}; {setup}" + "; SELECT treaty_at.enter_outside('', false)" * enters
+            )
         else:
             join(session, setup, work.level, self.is_native, work.xid)
         for text in work.statements:
-            is_probed = work.xid and not self.is_native
+            is_probed = work.waits() and not self.is_native
             if not (self.send(text, outcome) if is_probed else outcome.add(session.attempt(text), is_result=True)):
                 return outcome
         if work.xid and outcome.add(sealed := session.attempt(f"SELECT treaty_at.seal('{work.xid}')")):
@@ -148,7 +156,7 @@ class Arena:
         return outcome
 
     def judge(self, work: Work, native: Outcome, defined: Outcome, alone: Outcome) -> str:
-        if work.xid and work.reads_wait and not native.error and (alone.error or native.results != alone.results):
+        if work.waits() and work.reads_wait and not native.error and (alone.error or native.results != alone.results):
             return "wrong"
         # A holder's row may violate a constraint, but causes no other error.
         if native.error not in (None, "conflict", alone.error) and not str(native.error).startswith("23"):

@@ -258,13 +258,14 @@ static void test_rollback_works_outside_a_global_transaction(void **state)
 		for (size_t i = 0; i < ARRAY_LEN(steps); i++) {
 			bool fails = *steps[i] == '!';
 
-			assert_int_equal(
-				treaty_at_exec(
-					a.at,
-					fails ? "INSERT INTO pen VALUES (3, 0)"
-					      : steps[i],
-					NULL, 0, NULL),
-				fails ? TREATY_E_INVALID : TREATY_OK);
+			if (treaty_at_exec(
+				    a.at,
+				    fails ? "INSERT INTO pen VALUES (3, 0)"
+					  : steps[i],
+				    NULL, 0, NULL) !=
+			    (fails ? TREATY_E_INVALID : TREATY_OK))
+				fail_msg("step %zu: %s", i,
+					 treaty_last_error());
 		}
 		app_close(&a, 11);
 	}

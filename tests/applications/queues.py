@@ -32,7 +32,7 @@ def install_node() -> None:
     (OUT / "node_modules/treaty").symlink_to(package)
 
 
-def run_recipe(world: World, queue: str, table: str, interpreter: str, source: str, language: str) -> None:
+def run_recipe(world: World, queue: str, jobs: str, interpreter: str, source: str, language: str) -> None:
     (recipe,) = re.findall(rf"```{language}\n(.*?)```", PAGE, re.DOTALL)
     program = OUT / source.removesuffix(".in")
     program.write_text(
@@ -81,7 +81,7 @@ def run_recipe(world: World, queue: str, table: str, interpreter: str, source: s
     for table in "orders", "mails":
         assert db.admin(f"SELECT id FROM {table} ORDER BY 1") == [("1",), ("3",), ("4",)], table
     said = output(world.build + "/bin/treaty", "at", "check", db.url("agent"))
-    assert f"refused: {table} is an outbox or a job table" in said, said
+    assert f"refused: {jobs} is an outbox or a job table" in said, said
     for process in service, worker, db.agent:
         process.kill()
     print(queue, "ok", flush=True)

@@ -56,7 +56,9 @@ def start_router(w: ProxyWorld, kind: str) -> Process:
         "transforms.outbox.type": "io.debezium.transforms.outbox.EventRouter",
     }
     argv = ["java", "-Xmx384m", "-XX:TieredStopAtLevel=1", "-cp", f"{JARS}/*", HERE / "Router.java"]
-    return Process([*argv, *(f"{name}={value}" for name, value in properties.items())], f"{w.folder}/{kind}.log").start()
+    return Process(
+        [*argv, *(f"{name}={value}" for name, value in properties.items())], f"{w.folder}/{kind}.log"
+    ).start()
 
 
 def published(router: Process) -> list[str]:
@@ -104,7 +106,7 @@ def play(w: ProxyWorld, kind: str) -> None:
             for job in jobs:
                 job.result()
             expected += [payload] * (decision == "commit")
-            until(f"the router has {expected}", lambda: len(published(router)) >= len(expected))
+            until(f"the router has {expected}", lambda n=len(expected): len(published(router)) >= n)
     check_equal("the events", published(router), ["commit 0", "commit 2", "commit 4"])
     check_equal("the outbox", w.sql(direct, "SELECT count(*) FROM outbox"), "0")
     router.kill()

@@ -93,7 +93,7 @@ def play(w: ProxyWorld, kind: str) -> None:
         w.sql(proxy.dsn[kind], f"SET treaty_xid = '{xid}'; INSERT INTO outbox VALUES {row}")
         return xid
 
-    expected = []
+    expected: list[str] = []
     with ThreadPoolExecutor() as threads:
         for number, decision in enumerate(("commit", "rollback", "commit", "rollback", "commit")):
             xid = emit(number, payload := f"{decision} {number}")
@@ -105,8 +105,9 @@ def play(w: ProxyWorld, kind: str) -> None:
             w.finish(xid, decision)
             for job in jobs:
                 job.result()
-            expected += [payload] * (decision == "commit")
-            until(f"the router has {expected}", lambda n=len(expected): len(published(router)) >= n)
+            if decision == "commit":
+                expected.append(payload)
+            until(f"the router has {expected}", lambda: len(published(router)) >= len(expected))
     check_equal("the events", published(router), ["commit 0", "commit 2", "commit 4"])
     check_equal("the outbox", w.sql(direct, "SELECT count(*) FROM outbox"), "0")
     router.kill()

@@ -320,7 +320,7 @@ public final class Retries {
         });
         same(stock.shelves.size(), 1);
         retry(() -> stock.sold += stock.shelves.merge("a", 1, Integer::sum));
-        row("stock", "sold, version", 2, 4);
+        row("stock", "sold, version", 2, commitsLocally ? 6 : 2); // each undone attempt adds 1, and so does its rollback
     }
 
     public void aRivalsChangeOfACollectionBreaksTheOptimisticLock() {

@@ -331,6 +331,27 @@ static int add_referenced_keys(const struct work *statement,
 				  SPAN(statement->target->name), err_name(rc));
 }
 
+/* The message of the error for a missing parent, which a lookup would replace. NULL for others. */
+static const char *copy_parent_error(const struct work *w, int error)
+{
+	const char *message;
+
+	if (error != ER_NO_REFERENCED_ROW && error != ER_NO_REFERENCED_ROW_2)
+		return NULL;
+	message = arena_text(w->arena, bytes_of(db_error(w->at->db)->message));
+	return message ? message : "";
+}
+
+/* MariaDB's UPDATE IGNORE gives no warning for a missing parent. */
+static bool may_have_skipped_orphan(const struct work *statement)
+{
+	const struct sql_statement *st = statement->st;
+
+	return st->on_conflict == SQL_CONFLICT_IGNORE &&
+	       (st->kind == SQL_UPDATE ||
+		(st->kind == SQL_INSERT && statement->done.warnings > 0));
+}
+
 /* The columns in "(`db`.`table`, CONSTRAINT `name` FOREIGN KEY (columns) REFERENCES …", which InnoDB
  * does not translate. Empty if the message lacks them, or is about another table. */
 static struct bytes violated_columns(const char *message, struct bytes table)
@@ -349,7 +370,7 @@ static struct bytes violated_columns(const char *message, struct bytes table)
 }
 
 /* The values that the statement gives to foreign keys. Their parents' writers hold them.
- * *is_unnamed: the one that the error `message` is about may have other values. */
+ * After an error with `message`, *is_unnamed says whether the violated one may have other values. */
 static int add_parent_keys(struct work *w, struct equalities *e,
 			   const char *message, struct lock_keys *keys,
 			   bool *is_unnamed)
@@ -358,8 +379,9 @@ static int add_parent_keys(struct work *w, struct equalities *e,
 	bool is_found = false, is_given = n_rows > 0 && w->st->n_upserts == 0;
 	int rc = load_keyed_target(w, &w->st->target);
 	const struct bytes violated =
-		w->target ? violated_columns(message, w->target->table->name)
-			  : BYTES("");
+		w->target && message
+			? violated_columns(message, w->target->table->name)
+			: BYTES("");
 
 	if (rc == OK && w->target && value_keys_load(w->target) != OK)
 		return at_no_memory(w->at);
@@ -387,7 +409,8 @@ static int add_parent_keys(struct work *w, struct equalities *e,
 		rc = e->error == OK ? add_named_key(w, &k, keys)
 				    : at_no_memory(w->at);
 	}
-	*is_unnamed = !is_found || !is_given;
+	if (message)
+		*is_unnamed = !is_found || !is_given;
 	return rc;
 }
 
@@ -679,13 +702,7 @@ int named_keys_collect(const struct work *statement, uint64_t n_locked,
 	const int error = statement->failed ? db_error(at->db)->native : 0;
 	const bool has_child = error == ER_ROW_IS_REFERENCED ||
 			       error == ER_ROW_IS_REFERENCED_2;
-	const bool lacks_parent = error == ER_NO_REFERENCED_ROW ||
-				  error == ER_NO_REFERENCED_ROW_2;
-	/* A lookup replaces the connection's error. */
-	const char *message =
-		lacks_parent ? arena_text(w.arena,
-					  bytes_of(db_error(at->db)->message))
-			     : NULL;
+	const char *no_parent = copy_parent_error(&w, error);
 	struct scans scans = { 0 };
 	struct duplicate duplicate;
 	const bool is_duplicate =
@@ -715,8 +732,8 @@ int named_keys_collect(const struct work *statement, uint64_t n_locked,
 		rc = scans_add_triggers(&scans, &w, statement->target->table);
 	if (rc == OK && has_child)
 		rc = add_referenced_keys(statement, &keys);
-	if (rc == OK && lacks_parent)
-		rc = add_parent_keys(&w, &e, message ? message : "", &keys,
+	if (rc == OK && (no_parent || may_have_skipped_orphan(statement)))
+		rc = add_parent_keys(&w, &e, no_parent, &keys,
 				     &check->is_unnamed);
 	if (rc == OK && (met_rows || is_duplicate))
 		rc = add_written_keys(&w, &e, is_duplicate ? &duplicate : NULL,

@@ -331,6 +331,8 @@ def a_foreign_key_waits_for_the_other_table(db: Database) -> None:
         "INSERT INTO sale (id, code) VALUES (2, 'X')",
         "INSERT INTO sale (id, a, b) VALUES (2, 5, '2027-1-2')",
         "UPDATE sale SET shop = 1 WHERE id = 1",
+        "INSERT IGNORE INTO sale (id, shop) VALUES (2, 1)",
+        "UPDATE IGNORE sale SET shop = 1 WHERE id = 1",
     ]
     decided = [
         "INSERT INTO sale VALUES (3, 7, NULL, NULL, NULL)",

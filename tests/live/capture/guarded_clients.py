@@ -316,5 +316,15 @@ def test_nothing_is_refused(w: Any) -> None:
         check_equal("libtreaty's loans", s.db.root.sql("SELECT id FROM loan ORDER BY id").split(), ["3", "8"])
 
 
+def test_a_role_without_grants_from_treaty_waits_too(w: Any) -> None:
+    s = setup_of(w)
+    s.db.root.sql("CREATE ROLE clerk LOGIN; GRANT ALL ON account TO clerk")
+    for _ in s.clients("lenient"):
+        with closing(Session(s.lenient.replace("app@", "clerk@"))) as clerk:
+            freeze = partial(clerk.attempt, "UPDATE account SET state = 'frozen' WHERE id = 1 AND state = 'open'")
+            check_equal("its write", s.beside(CLOSE, freeze).tag, "UPDATE 1")
+            check_equal("its read", run(clerk, "SELECT count(*) FROM account").rows, "2")
+
+
 if __name__ == "__main__":
     main(globals())

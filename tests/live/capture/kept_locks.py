@@ -25,7 +25,8 @@ SCHEMA = [
     "CREATE TABLE card (id int PRIMARY KEY, customer int, FOREIGN KEY (customer) REFERENCES customer (id))",
     "CREATE TABLE job (id int PRIMARY KEY, state varchar(9))",
     "CREATE TABLE orders (id int PRIMARY KEY, customer int, total int)",
-    "CREATE TABLE barrier (gid varchar(128), branch_id varchar(9), op varchar(9), barrier_id varchar(9), PRIMARY KEY (gid, op))",
+    "CREATE TABLE barrier (trans_type varchar(9), gid varchar(128), branch_id varchar(9), op varchar(9),"
+    " barrier_id varchar(9), PRIMARY KEY (gid, op))",
 ]
 ROWS = [
     *(f"DELETE FROM {table}" for table in ("card", "customer", "job", "orders")),
@@ -228,7 +229,11 @@ def test_the_holders_own_outside_write_or_try_is_refused(ways):
         for comment, *texts in (
             (f"/* outside {holder} */",),
             (f"/* outside {holder} */", "BEGIN"),
-            ("", "BEGIN", f"INSERT INTO barrier VALUES ('{holder}', '1', 'try', '01')"),
+            (
+                "",
+                "BEGIN",
+                f"INSERT INTO barrier (trans_type, gid, branch_id, op, barrier_id) VALUES ('tcc', '{holder}', '1', 'try', '01')",
+            ),
         ):
             with closing(way.open(way.patient)) as session:
                 run(session, f"SET treaty_xid = '' {comment}", *texts)

@@ -1,8 +1,10 @@
 // The barrier of docs/reference/barrier.md, on node-pg and mysql2 pools.
 import { mysqlStatements, postgresqlStatements, type Statements } from './barrier-sql.js';
 import { outside, withScope } from './context.js';
-import { isConflict, RefusedError, shareAcrossCopies, UnknownOutcomeError } from './errors.js';
+import { ConflictError, isConflict, RefusedError, shareAcrossCopies, UnknownOutcomeError } from './errors.js';
+import { OWN_SQL } from './hook.js';
 import { parseJson, stringifyJson } from './json.js';
+import { NotedFailures } from './receipts/swallowed.js';
 import { checkSettings } from './settings.js';
 import { guardWork } from './work-guard.js';
 
@@ -133,6 +135,8 @@ export class BarrierTransaction<Connection> {
 	rollbackOnly = false;
 	/** The connection for the user's work. It refuses statements once `rollbackOnly` is set. */
 	readonly connection: Connection;
+	/** The work's lock conflicts, which the hooks note. */
+	readonly conflicts = new NotedFailures();
 	/** The id of the operation's row, until the work has succeeded. A concurrent duplicate's row has another id. */
 	#rowId: string | undefined;
 
@@ -214,12 +218,23 @@ export class BarrierTransaction<Connection> {
 		return { fenced: await this.insert(origin) };
 	}
 
+	/** Returns a conflict if the work has swallowed one, so that the call repeats. It also replaces a refusal. */
+	swallowedConflict(cause?: unknown): Error | undefined {
+		if (!this.conflicts.any || cause instanceof InProgressError) return undefined;
+		if (isConflict(cause) && !(cause instanceof RefusedError)) return undefined;
+		const { gid } = this.key;
+		const message = `a statement behind the barrier of ${gid} met a lock conflict, and its error was ignored`;
+		return new ConflictError(message, { xid: gid, code: 'lock_conflict', cause });
+	}
+
 	/**
 	 * If the work caught an error that ended the transaction, COMMIT would succeed and store nothing.
 	 * Work with a result has not succeeded until that is stored.
 	 */
 	async confirmIntact(hasResult = false): Promise<void> {
 		const { gid, branchId, op } = this.key;
+		const conflict = this.swallowedConflict();
+		if (conflict) throw conflict;
 		const ownId = this.#rowId;
 		if (!hasResult) this.#rowId = undefined;
 		// A duplicate may have taken the row's place, with the same reason.
@@ -315,7 +330,8 @@ export class Barrier<Connection> {
 			return {
 				connection,
 				async query(text, values = []) {
-					const { rows, rowCount } = await connection.query({ text, values, rowMode: 'array' });
+					const config = { text, values, rowMode: 'array' as const, [OWN_SQL]: true };
+					const { rows, rowCount } = await connection.query(config);
 					return { count: rowCount ?? 0, value: rows[0]?.[0] };
 				},
 				release(broken) {
@@ -473,13 +489,17 @@ export class Barrier<Connection> {
 				gid: key.gid,
 				connection: session.core ?? session.connection,
 				ended: false,
+				conflicts: tx.conflicts,
 			};
-			const result = await withScope(place, () => work(tx)).catch(async (error: unknown) => {
+			const result = await withScope(place, () => work(tx)).catch(async (thrown: unknown) => {
+				const error = tx.swallowedConflict(thrown) ?? thrown;
 				tx.rollbackOnly = true;
 				throw (await tx.markIfPartial()) ? partialError(key, error) : error;
 			});
 			if (tx.rollbackOnly) {
 				if (await tx.markIfPartial()) throw partialError(key);
+				const conflict = tx.swallowedConflict();
+				if (conflict) throw conflict;
 				await session.query('ROLLBACK');
 				return result;
 			}

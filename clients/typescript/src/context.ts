@@ -4,6 +4,7 @@ import type { EventEmitter } from 'node:events';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { warnOnce } from './errors.js';
 import type { Unjoined } from './receipts/execution.js';
+import type { NotedFailures } from './receipts/swallowed.js';
 import type { Scope } from './scope.js';
 import { watchUpload } from './upload.js';
 
@@ -18,7 +19,10 @@ const scopes = ((globalThis as { [SCOPES]?: AsyncLocalStorage<Scope | undefined>
 	new AsyncLocalStorage());
 
 /** Code that has no xid, although a transaction depends on it. Unlike in `outside()`, its work must not escape. */
-export type Place = Unjoined | { kind: 'barrier'; gid: string; connection: unknown; ended: boolean };
+export type Place =
+	| Unjoined
+	// The barrier of another installed copy of the package may have no `conflicts`.
+	| { kind: 'barrier'; gid: string; connection: unknown; ended: boolean; conflicts?: NotedFailures };
 const PLACES = Symbol.for('treaty.place');
 const places = ((globalThis as { [PLACES]?: AsyncLocalStorage<Place | undefined> })[PLACES] ??=
 	new AsyncLocalStorage());

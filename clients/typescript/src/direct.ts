@@ -9,19 +9,21 @@
 // - After a locking statement it waits for the global transactions that hold the locked rows. The application gets no
 //   row before that. If the join finds that reads wait, so it does for each statement whose plan scans an undecided row.
 //   Where the join finds the extension's hook active, the server does both within the statement.
+// - A guarded statement without an xid takes the same steps, with enter_outside() in place of the join, and no seal.
 // - The server's transaction status decides whether a local transaction is open. Nothing is kept in the server's
 //   session, which PgBouncer may replace.
 // - A scope learns of a result before the application does.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Coordinator, type OpenWork, type WorkEnd } from './branch.js';
 import { noteError } from './conflict.js';
-import { currentScope, currentXid, isUnbound, outsideOf } from './context.js';
+import { currentPlace, currentScope, currentXid, isUnbound, isXid, outsideOf } from './context.js';
 import { conflictRow, isConflict, TreatyError } from './errors.js';
-import { escapeRefusal, mismatchError, startStatement, startWrite, type Verb, verbOf } from './hook.js';
-import { classify, Lock, scansOf, type Text } from './pg-text.js';
+import { escapeRefusal, mismatchError, startStatement, startWrite, type Verb, verbOf, watchStatement } from './hook.js';
+import { classify, type Kind, Lock, scansOf, type Text } from './pg-text.js';
 import { ProbeCache } from './probes/cache.js';
 import { fieldsOf, replaces, Savepoints } from './probes/failures.js';
-import { type BoundText, isCompilable } from './probes/values.js';
+import { WritingRoutines } from './probes/routines.js';
+import { type BoundText, BYTES_MAX, isCompilable } from './probes/values.js';
 import type { ValuesOf } from './receipts/swallowed.js';
 import type { Finish, Scope } from './scope.js';
 
@@ -51,6 +53,8 @@ export interface Call {
 	explain(prefix: string, sql: string): Promise<string | null>;
 	/** Its text `sql` with its parameters, unless the driver does not show them. */
 	bound(sql: string): BoundText | undefined;
+	/** It will run in a wrapper, where the driver could not repeat a prepared statement whose plan is stale. */
+	forgoPreparing?(): void;
 	/** The application gets its rows at once, in spite of `wait`. */
 	readonly leaksRows?: boolean;
 	/** The wait has succeeded. A driver whose callbacks can fail the statement runs them now, and not in `deliver()`. */
@@ -66,6 +70,7 @@ export interface Call {
 /** What the connections to one database share. */
 export interface Target {
 	compiledProbes?: ProbeCache;
+	writingRoutines?: WritingRoutines;
 	/** Of capture's functions, when a connection last asked. */
 	captureVersion?: number;
 }
@@ -78,13 +83,14 @@ const CAPTURE_VERSION_MIN = 5;
 const STRICT_SETTING =
 	"SELECT coalesce(nullif(pg_catalog.current_setting('treaty.strict', true), ''), treaty_at.is_enforced()::text)";
 const AFTER_READ = 'treaty_at.after_read()';
-/** The first version with after_read_or_repeat() and after_error(). */
+/** The first version with after_read_or_repeat(), after_error() and enter_outside(). */
 const REREAD_VERSION = 6;
 const REREADS_MAX = 10;
 /** A plan does not show these effects. */
 const CREATES = /\b(?:DECLARE|INTO)\b/i;
 /** SET CONSTRAINTS can fail on a row, as a query can. */
 const CHECKS = /\bCONSTRAINTS\b/i;
+const NO_ROW = /^(?:INSERT|UPDATE|DELETE|MERGE).* 0$/;
 const UNWRITTEN = 'nothing written';
 /** In the seal's result for a branch that has changed nothing. */
 const ONLY_LOCKS = /"verb" *: *"LOCK"/;
@@ -132,6 +138,16 @@ function confirmProbes(xid: string): string {
 	);
 }
 
+/** Returns the query that takes the join's place without an xid. Its result is like that of `confirmProbes()`. */
+function enterOutside({ barrierGid, outsideOf: enclosing }: Member): string {
+	const own = barrierGid ?? enclosing; // a gid can be any text
+	return (
+		"SELECT pg_catalog.concat(CASE WHEN pg_catalog.current_setting('treaty.reads', true) <> ''" +
+		" OR treaty_at.waits_by_default(true) THEN 'on' ELSE 'off' END," +
+		` CASE WHEN treaty_at.enter_outside('${isXid(own) ? own : ''}', ${barrierGid !== undefined}) THEN ', hooked' END)`
+	);
+}
+
 function markOutside({ outsideOf: xid }: Issued): string {
 	return 'SET LOCAL treaty.strict = off' + (xid ? `; SET LOCAL treaty.outside_of = '${xid}'` : '');
 }
@@ -164,6 +180,8 @@ export class Issued {
 	readonly scope = currentScope();
 	readonly unbound = isUnbound();
 	readonly outsideOf = outsideOf();
+	/** Of the barrier that it runs behind. */
+	readonly barrierGid: string | undefined;
 	readonly coordinator = this.xid === undefined ? undefined : new Coordinator(this.xid);
 	/** Its keywords say that it writes. */
 	readonly writes: boolean;
@@ -174,13 +192,16 @@ export class Issued {
 	#text: Text | undefined;
 	#work: Finish | undefined;
 
-	/** `sql` is undefined if the driver does not show it. */
+	/** `sql` is undefined if the driver does not show it. `isOwn` says that it is the barrier's own statement. */
 	constructor(
 		readonly sql: string | undefined,
 		valuesOf: ValuesOf,
 		connection?: object,
+		readonly isOwn = false,
 	) {
-		this.noteResult = this.scope?.watchStatement(sql, valuesOf);
+		const place = currentPlace();
+		this.barrierGid = place?.kind === 'barrier' ? place.gid : undefined;
+		this.noteResult = watchStatement(sql, valuesOf);
 		this.writes = this.xid !== undefined && this.text.writes;
 		this.refusal = this.writes ? this.scope?.refusal() : escapeRefusal(sql, connection);
 		if (this.writes && this.scope?.execution) this.scope.execution.hasWorked = true;
@@ -204,10 +225,17 @@ export class Issued {
 	}
 }
 
-/** An explicit local transaction of an xid, or one of outside code that has its mark. */
+/** What a join, or enter_outside(), needs to know. */
+type Member = Pick<Issued, 'xid' | 'scope'> & Partial<Pick<Issued, 'barrierGid' | 'outsideOf'>>;
+
+/** An explicit local transaction. One without an xid has none until the session has run a statement in it. */
 interface Local {
 	readonly xid: string | undefined;
 	joined: boolean;
+	/** Without an xid: it has the mark of outside code. */
+	marked?: boolean;
+	/** Without an xid: the query of `enterOutside()` that is known to hold. */
+	entry?: string | undefined;
 	/** The scope of its first write, or until then of its latest query. */
 	scope?: Scope | undefined;
 	coordinator?: Coordinator | undefined;
@@ -239,8 +267,10 @@ export class DirectSession {
 	) {}
 
 	/** Tells whether the driver may send the statement by itself, without waiting for earlier ones of that kind. */
-	passes({ xid, unbound }: Issued): boolean {
-		return xid === undefined && !this.#local && (unbound || this.role.strict === false);
+	passes(issued: Issued): boolean {
+		if (issued.xid !== undefined || this.#local || !(issued.unbound || this.role.strict === false)) return false;
+		// The wait of a later statement's error needs to know the savepoints.
+		return issued.text.kind !== 'savepoint' && issued.text.kind !== 'escape' && this.#guards(issued) === false;
 	}
 
 	/** Runs a statement on a connection that is not busy, delivers its result, and leaves the connection not busy. */
@@ -266,6 +296,11 @@ export class DirectSession {
 			if (!this.#inTransaction) await this.#endLocal(this.wire.status === 'lost' ? 'failed' : 'rolled_back', failure);
 			else if (issued.xid !== undefined && (!explicit || (issued.text.chains && !failure)))
 				this.#local ??= { xid: issued.xid, joined: false };
+			else if (issued.text.kind === 'escape' && this.#local?.xid === undefined) {
+				// It may have set savepoints, or have begun another transaction.
+				this.#local = { ...this.#local, xid: undefined, joined: false, marked: false, entry: undefined };
+				(this.#local.savepoints ??= new Savepoints()).loseTrack();
+			}
 		};
 		// After a timeout the server may take any time, and a custom submittable may end only once it has its error.
 		const early = this.wire.status === 'busy';
@@ -291,6 +326,33 @@ export class DirectSession {
 		return this.#probes && (this.target.captureVersion ?? 0) >= REREAD_VERSION;
 	}
 
+	/** Tells whether a statement without an xid waits for undecided rows. Returns undefined if the server must be asked. */
+	#guards({ sql = '', text, isOwn, barrierGid }: Issued): boolean | undefined {
+		if (!text.accessesRows || isOwn || (this.target.captureVersion ?? 0) < REREAD_VERSION) return false;
+		if (text.writesOrLocks || barrierGid !== undefined || (text.fetches && this.#local?.cursorLock)) return true;
+		if (!text.changesRows) return false;
+		return this.target.writingRoutines?.isCalledIn(sql) ?? (scansOf(sql) === 'none' ? false : undefined);
+	}
+
+	async #isGuarded(issued: Issued): Promise<boolean> {
+		const guards = this.#guards(issued);
+		if (guards !== undefined) return guards;
+		const names = await this.#askCapture('SELECT treaty_at.writing_routines()');
+		this.target.writingRoutines = new WritingRoutines(names ?? '');
+		return this.#guards(issued) === true;
+	}
+
+	/** Tells whether a guarded write needs no probe if it finds its row, and can run again if not. */
+	async #isByKey({ sql = '', text }: Issued, call: Call): Promise<boolean> {
+		// postgres.js gives no tag for a text that may have several statements.
+		const bound = text.isSingleChange && !/;\s*\S/.test(sql) && call.bound(sql);
+		if (!bound || !bound.canDropRows || bound.text.length > BYTES_MAX) return false;
+		const entry = (this.target.compiledProbes ??= new ProbeCache()).entryOf(bound.text, bound.declared);
+		return entry.isByKey(
+			async () => (await this.wire.query('SELECT treaty_at.is_by_key($1)::text', [bound.text])) === 'true',
+		);
+	}
+
 	async #check({ xid, sql, text }: Issued): Promise<void> {
 		// These must reach the server from any context, or the pool would get an open transaction back.
 		if (text.kind === 'rollback_to' || ((text.kind === 'commit' || text.kind === 'rollback') && !text.chains)) return;
@@ -311,27 +373,49 @@ export class DirectSession {
 
 	async #runInAutocommit(issued: Issued, call: Call): Promise<void> {
 		const { xid, text } = issued;
-		if (xid !== undefined && text.kind === 'query') return this.#runWrapped(xid, issued, call);
+		if (xid !== undefined && text.kind === 'query') return this.#runWrapped(issued, call, 'BEGIN; ');
 		// Learnt inside the transaction, the setting could be the application's own SET LOCAL.
 		if (text.kind === 'begin') await this.#needsMark(issued);
 		const marks = text.changesRows && (await this.#needsMark(issued));
-		if (marks) await this.wire.query(`BEGIN; ${markOutside(issued)}`);
-		await call.send();
-		if (marks) await this.wire.query('COMMIT');
+		const begin = marks ? `BEGIN; ${markOutside(issued)}; ` : 'BEGIN; ';
+		const sendUnguarded = async () => {
+			if (marks) await this.wire.query(begin);
+			const tag = await call.send();
+			if (marks) await this.wire.query('COMMIT');
+			return tag;
+		};
+		if (xid !== undefined || !(await this.#isGuarded(issued))) return void (await sendUnguarded());
+		if (await this.#isByKey(issued, call)) {
+			try {
+				if (!NO_ROW.test((await sendUnguarded()) ?? '')) return;
+			} catch (error) {
+				if (!call.repeatable || !(fieldsOf(error) ?? (error as ServerError).hint === REPEATABLE_HINT)) throw error;
+				await this.#rollback();
+			}
+		}
+		call.forgoPreparing?.();
+		try {
+			await this.#runWrapped(issued, call, begin);
+		} catch (error) {
+			// A procedure cannot commit inside a wrapper.
+			if (marks || (error as ServerError).code !== '2D000' || !call.repeatable) throw error;
+			await this.#rollback();
+			await call.send();
+		}
 	}
 
-	async #runWrapped(xid: string, issued: Issued, call: Call): Promise<void> {
+	async #runWrapped(issued: Issued, call: Call, begin: string): Promise<void> {
 		const deadline = performance.now() + REPEAT_MS.total;
 		for (let pauseMs = REPEAT_MS.first; ; pauseMs = Math.min(pauseMs * 2, REPEAT_MS.max)) {
 			let step = 'statement' as 'statement' | 'seal' | 'commit';
 			try {
-				await this.#join(xid, issued.scope, 'BEGIN; ');
+				await this.#join(issued, begin);
 				await this.#withNowait(issued, async () => {
 					const { tag, wait } = await this.#send(issued, call, issued.text.lock);
 					step = 'seal';
 					if (tag !== undefined && wait) await this.#wait(wait, call);
 				});
-				const registered = await this.#seal(xid, issued, issued);
+				const registered = issued.xid !== undefined && (await this.#seal(issued.xid, issued, issued));
 				if (registered) step = 'commit';
 				await this.wire.query('COMMIT');
 				return;
@@ -352,37 +436,42 @@ export class DirectSession {
 
 	async #runInLocal(issued: Issued, call: Call): Promise<void> {
 		const { xid, text } = issued;
-		if (text.kind === 'commit' && this.#local?.xid !== undefined)
-			return this.#commit(this.#local, this.#local.xid, issued, call);
-		const kind = text.kind === 'passive' && this.#local?.joined && CHECKS.test(issued.sql ?? '') ? 'query' : text.kind;
+		const local = (this.#local ??= { xid: undefined, joined: false });
+		if (text.kind === 'commit' && (local.xid !== undefined || local.doomed)) return this.#commit(local, issued, call);
+		const kind = text.kind === 'passive' && local.joined && CHECKS.test(issued.sql ?? '') ? 'query' : text.kind;
 		const enters = (kind === 'query' || kind === 'savepoint' || kind === 'release') && this.wire.status === 'open';
-		if (enters && !this.#local && (await this.#needsMark(issued))) {
+		if (enters && !local.marked && (await this.#needsMark(issued))) {
 			await this.wire.query(markOutside(issued));
-			this.#local = { xid: undefined, joined: false };
+			local.marked = true;
 		}
-		const local = this.#local;
-		const savepoints = local && (local.savepoints ??= new Savepoints());
-		if (!local || xid === undefined || !enters) {
-			// A ROLLBACK TO may undo the mark, and the end of the transaction does.
-			if (local?.xid === undefined && !enters && text.kind !== 'passive') this.#local = undefined;
-			if (text.locksTable && xid !== undefined && !local?.joined && this.wire.status === 'open')
+		const savepoints = (local.savepoints ??= new Savepoints());
+		if (!enters || (xid === undefined && !(await this.#isGuarded(issued)))) {
+			if (text.kind === 'rollback_to') Object.assign(local, { marked: false, entry: undefined }); // it may undo both
+			if (text.locksTable && xid !== undefined && !local.joined && this.wire.status === 'open')
 				await nameLocker(this.wire, xid);
+			if (enters && kind === 'savepoint') await this.#prepareRewind(savepoints, kind, issued);
 			const tag = await call.send();
-			if (tag !== undefined) savepoints?.note(text.kind, issued.sql);
-			if (text.kind === 'rollback' && tag !== undefined) await this.#endLocal('rolled_back');
+			if (tag !== undefined) savepoints.note(text.kind, issued.sql);
+			if ((text.kind === 'rollback' || text.kind === 'commit') && tag !== undefined)
+				await this.#endLocal('rolled_back');
 			return;
 		}
 
-		if (!local.written) Object.assign(local, { scope: issued.scope, coordinator: issued.coordinator });
-		if (!local.joined) await this.#join(xid, issued.scope);
-		local.joined = true;
-		const command = this.#errorsWait && savepoints?.prepare(kind, issued.sql);
-		try {
-			if (command) await this.wire.query(command);
-		} catch (error) {
-			savepoints?.loseTrack();
-			throw error;
+		if (xid !== undefined) {
+			if (!local.written) Object.assign(local, { scope: issued.scope, coordinator: issued.coordinator });
+			if (!local.joined) await this.#join(issued);
+			local.joined = true;
+		} else {
+			if (!(local.entry && this.#hooked) && (await this.#isByKey(issued, call))) {
+				this.#probes ||= !local.entry; // the server then decides whether an error waits
+				await this.#prepareRewind(savepoints, kind, issued);
+				const tag = await this.#awaitingCauses(issued, () => call.send(), { sql: issued.sql ?? '', call });
+				if (!NO_ROW.test(tag ?? '')) return;
+			}
+			if (local.entry !== enterOutside(issued)) await this.#join(issued);
+			local.entry = enterOutside(issued);
 		}
+		await this.#prepareRewind(savepoints, kind, issued);
 		local.cursorLock = Math.max(local.cursorLock ?? Lock.NONE, text.cursorLock);
 		const lock = text.fetches ? Math.max(text.lock, local.cursorLock) : text.lock;
 		const tag = await this.#withNowait(issued, async () => {
@@ -390,16 +479,27 @@ export class DirectSession {
 			if (tag !== undefined && wait) await this.#wait(wait, call);
 			return tag;
 		});
-		if (tag !== undefined) savepoints?.note(text.kind, issued.sql);
-		if (tag === undefined || !(issued.writes || text.mayWrite)) return;
+		if (tag !== undefined) savepoints.note(text.kind, issued.sql);
+		if (tag === undefined || xid === undefined || !(issued.writes || text.mayWrite)) return;
 		try {
-			await this.#noteWrite(local, issued, issued.writes && !/^(?:INSERT|UPDATE|DELETE|MERGE).* 0$/.test(tag));
+			await this.#noteWrite(local, issued, issued.writes && !NO_ROW.test(tag));
 		} catch (error) {
 			local.doomed ??= error as Error;
 			issued.scope?.drop(error);
 			// The statement has failed for the application, so its write and its locks must go.
 			if (this.wire.status === 'open')
 				await this.wire.query("DO $$BEGIN RAISE 'Treaty has refused a write'; END$$").catch(() => undefined);
+			throw error;
+		}
+	}
+
+	/** Makes sure that the session knows the innermost savepoint during a statement. */
+	async #prepareRewind(savepoints: Savepoints, kind: Kind, { sql }: Issued): Promise<void> {
+		const command = this.#errorsWait && savepoints.prepare(kind, sql);
+		try {
+			if (command) await this.wire.query(command);
+		} catch (error) {
+			savepoints.loseTrack();
 			throw error;
 		}
 	}
@@ -417,19 +517,20 @@ export class DirectSession {
 
 	/** Probes and sends a statement. `wait` must then succeed before the application gets any row. */
 	async #send(
-		{ xid, scope, sql = '', text }: Issued,
+		issued: Issued,
 		call: Call,
 		lock: number,
 		isExplicit = false,
 	): Promise<{ tag: string | undefined; wait?: Wait | undefined }> {
-		const send = (wait?: Wait) => this.#awaitingCauses(xid!, scope, () => call.send(wait), { sql, call });
+		const { xid, sql = '', text } = issued;
+		const send = (wait?: Wait) => this.#awaitingCauses(issued, () => call.send(wait), { sql, call });
 		if (this.#hooked) {
 			const holds = lock !== Lock.NONE || undefined; // the server may wait for a locked row after it has sent it
 			return { tag: await send(holds), wait: holds };
 		}
 		const lockWait = lock === Lock.NONE ? undefined : `treaty_at.wait_for_locked_rows(${lock === Lock.KEY_SHARE})`;
-		// Capture finds the rows to keep locked by the plan, so a locking statement probes even if reads do not wait.
-		const scans = this.#probes || lockWait ? scansOf(sql) : 'none';
+		// Capture finds the rows to keep locked by the plan, so under an xid a locking statement probes even if reads do not wait.
+		const scans = this.#probes || (lockWait && xid !== undefined) ? scansOf(sql) : 'none';
 		const compiled = scans === 'plan' && !call.leaksRows ? await this.#compiledProbe(sql, call) : undefined;
 		let readWait: string | undefined;
 		if (compiled?.canFollow && !lockWait) {
@@ -443,6 +544,10 @@ export class DirectSession {
 			readWait = AFTER_READ;
 		}
 		if (scans !== 'none') readWait ??= await this.#probe(sql, scans, call);
+		if (readWait && call.leaksRows && xid !== undefined)
+			throw unsupported(
+				"the hook cannot make a custom submittable wait for undecided rows; use a query or pg-cursor, or SET LOCAL treaty.reads = 'undecided'",
+			);
 		const isPlain = isExplicit && readWait && scans === 'plan' && !lockWait && !text.writes && !CREATES.test(sql);
 		const rereads = isPlain && (this.target.captureVersion ?? 0) >= REREAD_VERSION && call.bound(sql)?.canDropRows;
 		for (let left = rereads ? REREADS_MAX : 0; left > 0 && readWait; left--) {
@@ -461,8 +566,7 @@ export class DirectSession {
 
 	/** Sends a statement, or the seal. Its error waits for the undecided changes that may have caused it. */
 	async #awaitingCauses<T>(
-		xid: string,
-		scope: Scope | undefined,
+		member: Member,
 		send: () => Promise<T>,
 		statement?: { sql: string; call: Call },
 	): Promise<T> {
@@ -474,9 +578,9 @@ export class DirectSession {
 			// An error of the seal ends all savepoints.
 			const { rewind } = (!local.ending && local.savepoints) || new Savepoints();
 			const fields = this.#errorsWait && fieldsOf(error);
-			if (fields && this.wire.status === 'busy') {
+			if (fields && this.wire.status === 'busy' && member.xid !== undefined) {
 				const refusal = unsupported(
-					`a custom submittable has failed in ${xid}, and the hook cannot check whether an undecided row has caused that; use a query, pg-cursor or pg-copy-streams`,
+					`a custom submittable has failed in ${member.xid}, and the hook cannot check whether an undecided row has caused that; use a query, pg-cursor or pg-copy-streams`,
 				);
 				throw Object.assign(refusal, { cause: error });
 			}
@@ -485,7 +589,7 @@ export class DirectSession {
 			local.doomed = new Error('the wait after an SQL error was interrupted, so the local transaction is rolled back');
 			try {
 				await this.wire.query(rewind);
-				await this.#join(xid, scope);
+				await this.#join(member);
 				// In postgres.js 3, only the bound text has the names that a helper inserts.
 				const text = statement && (statement.call.bound(statement.sql)?.text ?? statement.sql);
 				const report = JSON.stringify({
@@ -544,12 +648,7 @@ export class DirectSession {
 			// The plan has the application's values, and the server logs the text of a statement that fails.
 			if ((await this.wire.query('SELECT treaty_at.before_read($1)::text', [each])) !== 'false') isDue = true;
 		}
-		if (!isDue) return undefined;
-		if (call.leaksRows)
-			throw unsupported(
-				"the hook cannot make a custom submittable wait for undecided rows; use a query or pg-cursor, or SET LOCAL treaty.reads = 'undecided'",
-			);
-		return AFTER_READ;
+		return isDue ? AFTER_READ : undefined;
 	}
 
 	async #wait(wait: Wait, call: Call): Promise<void> {
@@ -571,11 +670,11 @@ export class DirectSession {
 		await local.written.work?.announced;
 	}
 
-	async #commit(local: Local, xid: string, issued: Issued, call: Call): Promise<void> {
+	async #commit(local: Local, issued: Issued, call: Call): Promise<void> {
 		local.ending = true;
 		if (local.doomed) throw local.doomed;
 		const stores = this.wire.status === 'open';
-		const registered = stores && local.joined && (await this.#seal(xid, local, issued));
+		const registered = stores && local.joined && (await this.#seal(local.xid!, local, issued));
 		try {
 			if ((await call.send()) === undefined) throw new Error('the COMMIT was closed before it was sent');
 		} catch (error) {
@@ -589,13 +688,17 @@ export class DirectSession {
 		await this.#endLocal(stores ? 'committed' : 'failed');
 	}
 
-	async #join(xid: string, scope: Scope | undefined, before = ''): Promise<void> {
+	/** Joins the global transaction, or calls enter_outside() if there is none. */
+	async #join(member: Member, before = ''): Promise<void> {
+		const { xid, scope } = member;
 		const queue = scope?.queues ? ", pg_catalog.set_config('treaty.queue', 'on', true)" : '';
 		const join =
 			"SELECT pg_catalog.set_config('treaty.probes', 'on', true), pg_catalog.set_config('treaty.inherits', 'on', true)," +
 			` pg_catalog.set_config('treaty.deadlocks', 'full', true), treaty_at.join('${xid}', seal => true)${queue},` +
 			" pg_catalog.set_config('treaty.keeps', 'on', true)";
-		const probes = await this.#askCapture(`${before}SELECT ${confirmProbes(xid)} FROM (${join}) joined`);
+		const probes = await this.#askCapture(
+			before + (xid === undefined ? enterOutside(member) : `SELECT ${confirmProbes(xid)} FROM (${join}) joined`),
+		);
 		this.#probes = probes !== 'off';
 		this.#hooked = probes === 'on, hooked' || probes === 'off, hooked';
 	}
@@ -618,7 +721,7 @@ export class DirectSession {
 		issued: Issued,
 	): Promise<boolean> {
 		const seal = `SELECT coalesce(treaty_at.seal('${xid}'), '${UNWRITTEN}')`;
-		const body = await this.#awaitingCauses(xid, scope, () => this.wire.query(seal));
+		const body = await this.#awaitingCauses({ xid, scope }, () => this.wire.query(seal));
 		if (body === UNWRITTEN) return false;
 		// The response to a stray Sync of a cursor must not pass for "nothing to register".
 		if (body === null) {

@@ -7,6 +7,7 @@ import {
 	bindCallbacksOf,
 	hasMethod,
 	markHooked,
+	OWN_SQL,
 	setStatementFor,
 	trackQueuedWrites,
 	transactionGuard,
@@ -139,8 +140,13 @@ function hookClient(client: Client): void {
 	}
 
 	/** Returns the turn of a query whose peer is not known to be a proxy. */
-	function issue(query: Submittable, set: string | undefined, isAbandoned: () => boolean): () => Promise<void> {
-		const issued = new Issued(textOf(query), () => valuesOf(query), client);
+	function issue(
+		query: Submittable,
+		set: string | undefined,
+		isAbandoned: () => boolean,
+		isOwn: boolean,
+	): () => Promise<void> {
+		const issued = new Issued(textOf(query), () => valuesOf(query), client, isOwn);
 		const forProxy = bindCallback(() => trackForProxy(query, isAbandoned));
 		// As in node-pg's own queue, the timeout also limits the wait for earlier queries.
 		const timeoutMs = query.query_timeout || client.connectionParameters?.query_timeout;
@@ -197,7 +203,7 @@ function hookClient(client: Client): void {
 				await send(set);
 			};
 		} else {
-			turn = issue(query, set, isAbandoned);
+			turn = issue(query, set, isAbandoned, OWN_SQL in Object(config));
 		}
 		query.callback &&= bindCallback(query.callback);
 		if (query.emit) bindEmitter(query as Pick<EventEmitter, 'emit'>);

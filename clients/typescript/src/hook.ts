@@ -8,10 +8,11 @@
 import { readFileSync } from 'node:fs';
 import { noteError } from './conflict.js';
 import { bindCallback, currentPlace, currentScope, currentXid, isUnbound, outsideOf } from './context.js';
+import { isConflict } from './errors.js';
 import { classify, readsTable } from './pg-text.js';
 import { placeRefusal, readRefusal } from './receipts/escape.js';
 import { LocalClaims, mayWriteUnseen, type Outcome, withoutLead } from './receipts/proxied.js';
-import type { ValuesOf } from './receipts/swallowed.js';
+import { isBusy, type ValuesOf } from './receipts/swallowed.js';
 import type { Finish, Scope } from './scope.js';
 
 export const STILL_OPEN = 'a local transaction that has written is still open';
@@ -68,6 +69,20 @@ export function escapeRefusal(sql: unknown, connection: object | undefined): Err
 	return Object.assign(new Error(message), { code: '0A000' });
 }
 
+/** Marks the configuration of one of the barrier's own queries, which need not wait for undecided rows. */
+export const OWN_SQL = Symbol.for('treaty.ownSql');
+
+/** Call it at the start of a statement, and its result with the application's error. A scope or a barrier notes a conflict. */
+export function watchStatement(sql: unknown, valuesOf: ValuesOf): Finish | undefined {
+	const place = currentPlace();
+	const conflict = place?.kind === 'barrier' ? place.conflicts?.start(sql, valuesOf) : undefined;
+	if (!conflict) return currentScope()?.watchStatement(sql, valuesOf);
+	return (error) => {
+		if (!error) conflict.succeeded();
+		else if (isConflict(error) && !isBusy(sql, error)) conflict.failed();
+	};
+}
+
 export type Verb = 'write' | 'commit' | 'rollback' | 'other';
 
 export function startWrite(scope: Scope | undefined): Finish | undefined {
@@ -114,7 +129,7 @@ export class WorkTracker {
 		const scope = verb === 'write' ? caller : undefined;
 		const claim = caller?.execution && (scope || mayWriteUnseen(text)) ? caller.execution.claim() : undefined;
 		const finish = startStatement(claim ? 'write' : verb);
-		const noteResult = caller?.watchStatement(text, valuesOf);
+		const noteResult = watchStatement(text, valuesOf);
 		let isDone = false;
 		const done = ({ error, inTransaction, changed = true, rolledBack = false }: Outcome) => {
 			if (isDone) return;

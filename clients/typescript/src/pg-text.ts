@@ -24,6 +24,12 @@ export interface Text {
 	mayWrite: boolean;
 	/** It may write, and has a statement that is neither DDL nor maintenance, so it can run in a transaction block. */
 	changesRows: boolean;
+	/** It has a statement that reads or writes rows, and is neither DDL nor maintenance. */
+	accessesRows: boolean;
+	/** Such a statement is a write, a CALL, a DO or a COPY FROM, or has a lock. */
+	writesOrLocks: boolean;
+	/** It is one UPDATE or DELETE, without WITH. */
+	isSingleChange: boolean;
 	/** The highest `Lock` of its statements. An EXECUTE may have a locking clause. */
 	lock: number;
 	/** The same for the cursors that it declares, which lock rows as they are read. */
@@ -203,15 +209,23 @@ export function classify(sql: string, backslashEscapes = false): Text {
 		statements
 			.filter(({ head }) => CONTROL.test(head) && !/^(?:SAVEPOINT|RELEASE|ROLLBACK (?:\w+ )?TO) /.test(head))
 			.at(-1)?.head ?? '';
+	const accesses = kind === 'query' ? statements.filter(({ head }) => RUNS.test(head) || READS.test(head)) : [];
+	const writes = statements.some(
+		({ head, hasInnerWrite }) => WRITES.test(head) || (head.startsWith('WITH ') && hasInnerWrite),
+	);
 	return {
 		kind,
 		opens: /^(?:BEGIN|START) | AND CHAIN $/.test(last),
 		chains: (kind === 'commit' || kind === 'rollback') && first.endsWith(' AND CHAIN '),
-		writes: statements.some(
-			({ head, hasInnerWrite }) => WRITES.test(head) || (head.startsWith('WITH ') && hasInnerWrite),
-		),
+		writes,
 		mayWrite: writers.length > 0,
 		changesRows: writers.some(({ head }) => RUNS.test(head) || READS.test(head)),
+		accessesRows: accesses.length > 0,
+		writesOrLocks: accesses.some(
+			({ head, hasTo, lock }) =>
+				writes || lock !== Lock.NONE || /^(?:CALL|DO) /.test(head) || (head.startsWith('COPY ') && !hasTo),
+		),
+		isSingleChange: statements.length === 1 && /^(?:UPDATE|DELETE) /.test(first),
 		lock: statements.reduce<number>((highest, { lock }) => Math.max(highest, lock), Lock.NONE),
 		cursorLock: statements.reduce<number>(
 			(highest, { head, lock }) => (head.startsWith('DECLARE ') ? Math.max(highest, lock) : highest),

@@ -343,7 +343,7 @@ export class PostgresCall implements Call {
 	constructor(
 		readonly query: Query,
 		readonly text: string,
-		private readonly inXid: boolean,
+		private isUnprepared: boolean,
 		private readonly pool: PoolSql,
 		private readonly onError: (error: Error) => void,
 	) {
@@ -352,6 +352,10 @@ export class PostgresCall implements Call {
 			query.cancelled = true;
 			return Promise.resolve(this.#attempt?.cancel());
 		};
+	}
+
+	forgoPreparing(): void {
+		this.isUnprepared = true;
 	}
 
 	explain(prefix: string, sql: string): Promise<string | null> {
@@ -385,7 +389,7 @@ export class PostgresCall implements Call {
 		const { query, wire, text } = this;
 		if (query.cancelled) throw cancelled();
 		// The driver repeats a prepared statement whose plan is stale. That would lack its SET, or find its transaction failed.
-		const attempt = wire.create({ ...query.options, ...(this.inXid && { prepare: false }) });
+		const attempt = wire.create({ ...query.options, ...(this.isUnprepared && { prepare: false }) });
 		for (const name of COPIED) if (name in query) Reflect.set(attempt, name, Reflect.get(query, name));
 		const held: Held = (this.#held = { rows: [], pages: [] });
 		let lastPage: Promise<unknown> | undefined;

@@ -320,11 +320,17 @@ await test('only the statements that need it cost a round trip', async (t) => {
 	const sent = [strict, lenient].map(recordQueries);
 	await strict.query('SELECT count(*) FROM items');
 	await outside(() => strict.query('SELECT 1'));
+	if (sent[0][0] === 'SELECT treaty_at.writing_routines()') sent[0].shift(); // a pool asks once a minute
 	assert.deepEqual(sent[0].splice(0), ['SELECT count(*) FROM items', 'SELECT 1']);
 	await block(() => strict.query(insert(p)));
 	assert.equal(sent[0].length, 4);
-	for (const id of 'ab') await outside(() => lenient.query(insert(p + id)));
-	assert.deepEqual(sent[1].slice(1), [insert(`${p}a`), insert(`${p}b`)]);
+	await outside(() => lenient.query(insert(`${p}a`)));
+	assert.deepEqual(sent[1].splice(0).slice(2), [insert(`${p}a`), 'COMMIT']);
+	const byKey = `UPDATE items SET n = n + 1 WHERE id = '${p}a'`;
+	for (let use = 0; use < 2; use++) await outside(() => lenient.query(byKey));
+	sent[1].length = 0;
+	await outside(() => lenient.query(byKey));
+	assert.deepEqual(sent[1], [byKey]);
 });
 
 await test("results are those of node-pg, and its type parsers do not reach the hook's statements", async (t) => {

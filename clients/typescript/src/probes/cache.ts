@@ -21,6 +21,18 @@ export class ProbeEntry {
 	#findsInRow = 0;
 	#compileAtMs = 0;
 	#probe: CompiledProbe | undefined;
+	#isByKey = false;
+	#askAtMs: number | undefined;
+
+	/** Counts a use by outside code, and tells whether the text is a write by key. It asks from the second use on. */
+	async isByKey(ask: () => Promise<boolean>, nowMs = performance.now()): Promise<boolean> {
+		if (this.#askAtMs !== undefined && nowMs >= this.#askAtMs) {
+			this.#askAtMs = nowMs + LIFE_MS;
+			this.#isByKey = await ask();
+		}
+		this.#askAtMs ??= nowMs;
+		return this.#isByKey;
+	}
 
 	/** Counts a use, and compiles the probe if that is due. */
 	async use(compile: () => Promise<string | null>, nowMs = performance.now()): Promise<CompiledProbe | undefined> {

@@ -1,7 +1,7 @@
 // Decides which statements a compiled probe can serve. The values' texts are always the driver's own.
 
 /** For the text, and for all values together. */
-const BYTES_MAX = 16 * 1024;
+export const BYTES_MAX = 16 * 1024;
 /** PostgreSQL's limit for an array. */
 const DIMENSIONS_MAX = 6;
 

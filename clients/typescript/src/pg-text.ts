@@ -182,7 +182,8 @@ export function scansOf(sql: string): 'plan' | 'code' | 'tables' | 'none' {
 	const runsCode = ({ head }: Statement) => /^(?:CALL|DO) /.test(head);
 	if (isOnly(hasPlan)) return 'plan';
 	if (isOnly(runsCode)) return 'code';
-	const copies = ({ head, hasTo }: Statement) => head.startsWith('CREATE ') || (head.startsWith('COPY ') && hasTo);
+	const copies = ({ head, hasTo }: Statement) =>
+		/^(?:CREATE|NOTIFY) /.test(head) || (head.startsWith('COPY ') && hasTo);
 	return readings.flat().some((one) => hasPlan(one) || runsCode(one) || copies(one)) ? 'tables' : 'none';
 }
 

@@ -171,7 +171,7 @@ func (t *Text) add(l *lexer) bool {
 	case oneOf(first, "LOCK"):
 		t.LocksTable = true
 	}
-	if oneOf(head[0], "CREATE") || oneOf(head[0], "COPY") && to {
+	if oneOf(head[0], "CREATE", "NOTIFY") || oneOf(head[0], "COPY") && to {
 		t.Scans = ScansTables
 	} else if oneOf(head[0], "CALL", "DO") {
 		t.Scans = ScansCode

@@ -155,7 +155,7 @@ def _classify_statement(sql: str, source: str) -> Text:
     clauses = _LOCKING_CLAUSE.findall(source if first == "DO" else sql)
     lock = Lock.KEY_SHARE if any(clauses) else Lock.ROWS if clauses or first == "EXECUTE" else Lock.NONE
     has_plan = first in _SCANS or first == "INSERT" and _SUBQUERY.search(sql)
-    scans_tables = first == "CREATE" or first == "COPY" and not states_write
+    scans_tables = first in ("CREATE", "NOTIFY") or first == "COPY" and not states_write
     without_plan = Scans.CODE if first in ("CALL", "DO") else Scans.TABLES if scans_tables else Scans.NONE
     clause = _NOWAIT.search(sql) and (_LOCKING_CLAUSE.search(sql) or _SHARE_MODE.search(sql))
     return Text(

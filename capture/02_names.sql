@@ -124,10 +124,12 @@ CREATE OR REPLACE FUNCTION treaty_at.is_on(setting text) RETURNS boolean LANGUAG
   SELECT coalesce(nullif(pg_catalog.current_setting(setting, true), '')::boolean, true)
 $$;
 
--- This hint is protocol, and must never be reworded: the client packages compare it, and then
--- repeat a statement in autocommit.
-CREATE OR REPLACE FUNCTION treaty_at.retry_hint() RETURNS text LANGUAGE sql IMMUTABLE AS $$
-  SELECT 'Repeating the local transaction can succeed.'
+-- The first hint is protocol, and must never be reworded: the client packages compare it, and then
+-- repeat a statement in autocommit. Outside code may have taken that statement's values from a read
+-- that has not waited, so only its caller can repeat it.
+CREATE OR REPLACE FUNCTION treaty_at.retry_hint() RETURNS text LANGUAGE sql STABLE AS $$
+  SELECT CASE WHEN treaty_at.current_xid() <> '' OR treaty_at.is_behind_barrier()
+    THEN 'Repeating the local transaction can succeed.' ELSE 'Repeat the work from its first read.' END
 $$;
 
 -- True under REPEATABLE READ and SERIALIZABLE, where a query misses the latest commits.

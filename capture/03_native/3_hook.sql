@@ -11,7 +11,7 @@
 --
 -- Returns NULL if the statement may go on, 'probe' if a holder's wait needs the plan after all, and with
 -- `may_repeat`, 'repeat' instead of the conflict for a snapshot between two branches. Outside code has
--- no retry, so it also gets that after a rollback.
+-- no retry, so it also gets that after a rollback, unless it writes values that it may have read before.
 CREATE OR REPLACE FUNCTION treaty_at.decide_for_hook(plan text, rel oid, holder text, need bigint,
                                                      has_run boolean, is_shared boolean, may_repeat boolean,
                                                      started timestamptz)

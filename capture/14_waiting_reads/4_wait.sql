@@ -252,6 +252,10 @@ DECLARE
   seen_at timestamptz;
   may_lock boolean := coalesce(pg_catalog.strpos(plan, '"LockRows"') > 0, true);
   has_uses boolean;
+  -- Its values may come from a read that has not waited, so it must not outlast a rollback.
+  is_outside_write boolean := treaty_at.is_outside() AND NOT treaty_at.is_behind_barrier()
+    AND (pg_catalog.strpos(plan, '"ModifyTable"') > 0 OR NOT may_lock OR plan IS NULL)
+    AND coalesce(pg_catalog.current_setting('treaty.seen', true), '') = '';
   ignored text;
 BEGIN
   IF pg_catalog.current_setting('treaty.error', true) <> '' THEN
@@ -265,10 +269,13 @@ BEGIN
     RETURN false;
   END IF;
   entry := CASE WHEN treaty_at.reads_wait() THEN treaty_at.entry_of(plan::jsonb) END;
+  ignored := CASE WHEN is_outside_write
+    THEN pg_catalog.set_config('treaty.seen', pg_catalog.pg_current_snapshot()::text, true) END;
   IF entry ->> 'tables' <> '{}' THEN
     entry := treaty_at.await_fitting(entry);
   END IF;
   has_uses := CASE WHEN treaty_at.may_have_uses(plan) THEN treaty_at.await_uses(treaty_at.uses_of_plan(plan::jsonb)) END;
+  ignored := CASE WHEN is_outside_write THEN pg_catalog.set_config('treaty.seen', '', true) END;
   ignored := CASE WHEN treaty_at.has_routines() THEN treaty_at.renew_since() END;
   -- Under an old snapshot, the statement sees what the probe has seen.
   IF entry IS NULL OR entry ->> 'tables' = '{}' OR plan IS NOT NULL AND treaty_at.has_old_snapshot() THEN

@@ -226,6 +226,9 @@ static bool watch_statement(QueryDesc *desc, bool waits, int repeats)
 	/* ExecutorFinish() would run a write in a CTE. */
 	w.q->may_repeat = depth == 0 && repeats < REPEATS_MAX &&
 			  !desc->plannedstmt->hasModifyingCTE;
+	/* An outside write may have values from a read that has not waited. */
+	if (desc->operation != CMD_SELECT && setting_only_writes_wait())
+		w.q->may_repeat = false;
 	reads_start(w.q);
 	w.q->may_repeat = false;
 	return w.q->must_repeat;

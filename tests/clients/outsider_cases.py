@@ -30,8 +30,8 @@ def after(s: Service, holder: str, decision: str, work: Callable[[], Any]) -> An
 
 
 def job(s: Service, step: dict[str, Any]) -> Any:
-    """The step's result. A job repeats a local transaction after a conflict; the hook repeats one of its own."""
-    for _ in range(1 if step["local"] == "auto" else 5):
+    """The step's result. A job repeats its work after a conflict."""
+    for _ in range(5):
         answer = fetch(s.url + "/run", {"steps": [outside(step)], "client": {}})[1]
         if not answer["error"] or answer["error"]["code"] not in ("40001", "1213"):
             break
@@ -70,6 +70,19 @@ def an_outside_write_ends_as_in_one_database(s: Service, hook: str) -> None:
         step = sql(hook, local, text.format(item))
         after(s, hold(s, hook, held.format(item)), decision, lambda step=step: job(s, step))
         same((text, values(s, hook, item)), (text, expected))
+
+
+@pooled_case
+def an_outside_save_of_an_undone_value_is_a_conflict(s: Service, hook: str) -> None:
+    for local in "auto", "commit":
+        item = new_item(s, hook)
+        save = sql(hook, local, f"UPDATE items SET n = 0 + 5 WHERE id = '{item}'")  # the 0 is what it has read
+        body = {"steps": [outside(save)], "client": {}}
+        for _ in range(2):  # a text's later uses take another path
+            holder = hold(s, hook, EMPTY.format(item))
+            error = after(s, holder, "rollback", lambda body=body: fetch(s.url + "/run", body))[1]["error"]
+            assert error and error["code"] == "40001", error
+            same(values(s, hook, item), [100])
 
 
 @in_every_way

@@ -818,17 +818,6 @@ int capture_run(struct treaty_at *at, struct at_run *run,
 
 /* ---- guarded statements ---- */
 
-/* Whether at->error has treaty_at.retry_hint(). */
-static bool invites_repeat(const struct treaty_at *at)
-{
-	static const char hint[] =
-		"\0HRepeating the local transaction can succeed.";
-	const struct bytes fields = buf_bytes(&at->error.fields);
-
-	return at->error.class == DB_SERIALIZATION && fields.len > 0 &&
-	       memmem(fields.data, fields.len, hint, sizeof hint - 1);
-}
-
 static void forget_attempt(struct treaty_at *at, struct at_run *run)
 {
 	run->drop(run);
@@ -879,8 +868,7 @@ static int try_by_key(struct treaty_at *at, struct at_run *run,
 		if (!alone)
 			return await_causes(at, run, whole_text(script), 0,
 					    sent_us, rc);
-		*has_run = !invites_repeat(at) &&
-			   !(errors_wait(at) &&
+		*has_run = !(errors_wait(at) &&
 			     cause_may_be_a_row(at->error.sqlstate));
 		if (has_settings)
 			local_abandon(at);
@@ -891,26 +879,13 @@ static int try_by_key(struct treaty_at *at, struct at_run *run,
 	return OK;
 }
 
-/* It waits in the database, as long as that lets a job. It is repeated when it has to give way. */
+/* It waits in the database, as long as that lets a job. It is not repeated after a conflict, because
+ * its values may come from a read that has not waited. */
 static int run_guarded_alone(struct treaty_at *at, struct at_run *run,
 			     const struct sql_script *script, bool *has_run)
 {
-	uint64_t until_ms = 0, back_off_ms = 4;
-	int rc;
+	const int rc = try_alone(at, run, script, NULL);
 
-	while ((rc = try_alone(at, run, script, NULL)) != OK &&
-	       invites_repeat(at)) {
-		if (!until_ms)
-			until_ms = clock_ms() + at->opt.retry_for_ms;
-		if (clock_ms() >= until_ms ||
-		    (at->proxy && at->proxy->interrupted(at->proxy->ctx)))
-			break;
-		at->stats.retries++;
-		forget_attempt(at, run);
-		clock_sleep_ms(back_off_ms);
-		if (back_off_ms < BACK_OFF_MS_MAX)
-			back_off_ms *= 2;
-	}
 	/* A procedure that commits cannot have the wrapper, unless a strict role needs that anyway. */
 	*has_run = rc == OK || at->guarded.marks ||
 		   strcmp(at->error.sqlstate, "2D000") != 0;

@@ -4,7 +4,7 @@
 usage: guard.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 """
 
-from capture_world import check, check_equal, main, until
+from capture_world import NATIVE, check, check_equal, main, until
 
 LEVELS = ("READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE")
 SCHEMA = """
@@ -92,19 +92,24 @@ def test_a_direct_writer_waits_for_the_decision(w):
         check_equal("a freed NULL", waiting.result().state, None)
     for level in LEVELS:
         writer.sql(f"SET default_transaction_isolation = '{level}'")
+        if NATIVE and level != LEVELS[0]:  # under an old snapshot, a scan's wait fails even after a commit
+            writer.sql("SET treaty.reads = undecided")
         for held, text in CONFLICTS:
             for decision in ("commit", "rollback"):
                 xid = hold(w, db, held)
                 waiting = db.blocked(writer, text)
-                if decision == "rollback" and text == LATE_CARD:
+                if decision == "rollback" and text == LATE_CARD and not NATIVE:
                     # This waiter locks nothing that the undo needs, so a quick rollback could pass between two of its polls.
                     brake.sql("BEGIN; SELECT FROM account WHERE id = 9 FOR KEY SHARE")
                     waiting.add_done_callback(lambda _: brake.sql("ROLLBACK"))
                 w.finish(xid, decision)
                 answer = waiting.result()
+                has_failed = answer.state == "40001" and xid in answer.error["M"]
+                if NATIVE and text.startswith("INSERT"):  # it can wait before it writes, and meet the restored rows
+                    has_failed |= answer.state in ("23503", "23505", "23P01")
                 check(
                     f"{level}: {text} after the {decision} of {held}",
-                    not answer.error if decision == "commit" else answer.state == "40001" and xid in answer.error["M"],
+                    not answer.error if decision == "commit" else has_failed,
                     answer.error,
                 )
         for held, text in INDEPENDENT:

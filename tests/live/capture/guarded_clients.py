@@ -115,6 +115,21 @@ def transact(client: Any, text: str) -> Any:
             return answer
 
 
+def persist(attempt: Callable[..., Any], *arguments: Any) -> Any:
+    """The same in autocommit."""
+    while (answer := attempt(*arguments)).state == "40001":
+        pass
+    return answer
+
+
+def test_a_save_of_an_undone_value_is_a_conflict(w: Any) -> None:
+    s = setup_of(w)
+    for client in s.clients():
+        for condition in "id = 1", "id < 2":
+            save = partial(client.attempt, f"UPDATE account SET balance = 1005 WHERE {condition}")
+            check_equal(condition, (s.beside(RAISE, save).state, s.db.root.sql(READ)), ("40001", "100"))
+
+
 def test_a_write_or_a_lock_waits_for_a_rollback(w: Any) -> None:
     s = setup_of(w)
     delete = "DELETE FROM account WHERE id = 1"
@@ -134,8 +149,8 @@ def test_a_write_or_a_lock_waits_for_a_rollback(w: Any) -> None:
     )
     for client in s.clients():
         for (write, text, query, expected), is_explicit in itertools.product(cases, (False, True)):
-            repeats = is_explicit or ";" in text[:9]
-            answer = s.beside(write, partial(transact, client, text) if repeats else partial(client.attempt, text))
+            attempt = partial(transact, client) if is_explicit else partial(persist, client.attempt)
+            answer = s.beside(write, partial(attempt, text))
             check(text, not answer.error, answer.error)
             check_equal(text, s.db.root.sql(query) if query else answer.rows, expected)
 
@@ -155,7 +170,7 @@ def test_the_error_of_a_write_by_key_waits(w: Any) -> None:
         "UPDATE account SET balance = balance - 30 WHERE id = 1",
     )
     for client in s.clients():
-        check_equal("in autocommit", s.beside(spend, partial(client.attempt, debit)).tag, "UPDATE 1")
+        check_equal("in autocommit", s.beside(spend, partial(persist, client.attempt, debit)).tag, "UPDATE 1")
         check_equal("one debit", s.db.root.sql(READ), "70")
         # The extension's hook makes the statement wait before it can fail.
         for decision, state in [("commit", "23514")] + [("rollback", "40001")] * (not s.is_native):
@@ -286,7 +301,7 @@ def test_the_proxy_guards_a_copy_and_a_pipeline(w: Any) -> None:
         def send(messages: bytes, session: Session = session) -> Answer:
             return Answer(session.send(messages + pg_wire.SYNC))
 
-        check_equal("with parameters", s.beside(CLOSE, partial(send, freeze)).tag, "UPDATE 1")
+        check_equal("with parameters", s.beside(CLOSE, partial(persist, send, freeze)).tag, "UPDATE 1")
         for before in pg_wire.run("SELECT 1"), pg_wire.run("BEGIN"), pg_wire.run("INSERT INTO loan VALUES (1, 1)"):
             check_equal("in a pipeline", s.beside(CLOSE, partial(send, before + freeze), "commit").tag, "UPDATE 0")
             run(session, "ROLLBACK")
@@ -321,7 +336,9 @@ def test_a_role_without_grants_from_treaty_waits_too(w: Any) -> None:
     s.db.root.sql("CREATE ROLE clerk LOGIN; GRANT ALL ON account TO clerk")
     for _ in s.clients("lenient"):
         with closing(Session(s.lenient.replace("app@", "clerk@"))) as clerk:
-            freeze = partial(clerk.attempt, "UPDATE account SET state = 'frozen' WHERE id = 1 AND state = 'open'")
+            freeze = partial(
+                persist, clerk.attempt, "UPDATE account SET state = 'frozen' WHERE id = 1 AND state = 'open'"
+            )
             check_equal("its write", s.beside(CLOSE, freeze).tag, "UPDATE 1")
             check_equal("its read", run(clerk, "SELECT count(*) FROM account").rows, "2")
 

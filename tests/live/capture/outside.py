@@ -86,10 +86,13 @@ def check_pairs(w, db, start):
         else:
             undo(db, holder)
         answer = future.result()
-        # The extension cannot start a function's statement again.
-        if is_conflict(answer) and not commits and ("revoke_roles" in text or "pledge" in text):
-            check("the extension serves", session.attempt("ROLLBACK; SELECT treaty_at.is_native()").rows == "t")
-            answer = start(session, text)
+        if not commits and not text.endswith(("FOR UPDATE", "FOR SHARE")) and "VALUES (7" not in text:
+            # Its values may come from the undone row, so only its caller may repeat it. A trigger's may pass.
+            check(f"{text} is a conflict", is_conflict(answer) or "pledge" in text, vars(answer))
+            if answer.error:
+                check_equal("the hint", answer.error["H"], "Repeat the work from its first read.")
+                session.sql("ROLLBACK")
+                answer = start(session, text)
         check_equal(f"{text} beside {work}, which commits: {commits}", outcome(db, session, answer), expected)
 
 

@@ -40,10 +40,14 @@ HOLDERS = [
 ]
 
 
+AT_THE_ROW = "SET treaty.reads = undecided"  # or the extension makes a writer wait before its scan
+
+
 def test_a_waiting_writer_finds_its_row(w):
     """The undo is done, and has not committed yet."""
     db = w.database("SELECT", serve=False)
     app, agent = db.direct(), db.direct()
+    app.sql(AT_THE_ROW)
     for n, (table, held, locks) in enumerate(HOLDERS):
         app.sql(
             f"DROP TABLE IF EXISTS t; CREATE TABLE {table}; INSERT INTO t OVERRIDING SYSTEM VALUE VALUES (1, 'a', 1, 0), (2, 'b', 2, 0)"
@@ -70,7 +74,7 @@ def test_a_row_that_a_cascade_takes_along_is_locked_too(w):
         serve=False,
     )
     app, agent = db.direct(), db.direct()
-    app.sql(f"SELECT treaty_at.enter('tc:7090:1'); {SWAP}")
+    app.sql(f"{AT_THE_ROW}; SELECT treaty_at.enter('tc:7090:1'); {SWAP}")
     agent.sql("BEGIN; SELECT FROM treaty_at.undo('tc:7090:1')")
     waiting = app.later("UPDATE child SET hits = 1")
     until("the writer waits", lambda: db.root.sql(QUEUE) == "1")

@@ -395,7 +395,7 @@ class Session:
                     await self._await_causes(error, sent, sql, text, query)
                     raise
         except Exception as error:
-            if in_autocommit and (fields_of(error) or can_repeat(error)):
+            if in_autocommit and fields_of(error):
                 return None
             if sqlstate(error) == "0A000":
                 self._forget_strict()

@@ -3,6 +3,9 @@ package spec;
 import static spec.WaitingReads.same;
 
 import com.zaxxer.hikari.HikariDataSource;
+import java.io.IOException;
+import java.io.StringReader;
+import java.io.UncheckedIOException;
 import java.sql.BatchUpdateException;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
@@ -14,6 +17,9 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.UUID;
 import javax.sql.DataSource;
+import org.postgresql.PGConnection;
+import org.postgresql.copy.CopyManager;
+import org.postgresql.core.BaseConnection;
 import org.postgresql.jdbc.PgConnection;
 import org.postgresql.util.PSQLException;
 import service.Pools;
@@ -48,6 +54,7 @@ final class WaitingErrors {
                 test.anErrorStands();
                 test.anUndecidedDuplicateIsAConflict();
                 test.anUnseenSavepointSurvivesAnError();
+                test.theErrorOfACopyWaits();
             }
         }
     }
@@ -97,6 +104,39 @@ final class WaitingErrors {
             same(mode, List.of(failFurtherFetch("held"), failFurtherFetch("c")),
                     mode.startsWith("always") ? List.of("0A000", "0A000") : List.of("40001", "23505"));
             same(mode, divideInBatch(), "40001");
+            same(mode, stateOf(connection -> {
+                connection.setAutoCommit(false);
+                connection.unwrap(PgConnection.class);
+            }), "0A000");
+        });
+    }
+
+    /** A row in renames gives the item ID-old that id, so no trigger waits for the duplicate first. */
+    private void theErrorOfACopyWaits() throws SQLException {
+        for (boolean ownManager : List.of(false, true)) {
+            String id = "copied " + ownManager;
+            CLIENT.transaction("holder").run(() -> {
+                try (Connection connection = db.getConnection()) {
+                    insert(connection, id);
+                }
+                same(mode, List.of(copy(ownManager, id), copy(ownManager, "c"), copy(ownManager, "free " + id)),
+                        mode.startsWith("always") ? List.of("0A000", "0A000", "no error") : List.of("40001", "23505", "no error"));
+            });
+        }
+    }
+
+    private String copy(boolean ownManager, String id) throws SQLException {
+        return stateOf(connection -> {
+            insert(connection, id + "-old");
+            connection.setAutoCommit(false);
+            CopyManager manager = ownManager ? new CopyManager(unwrap(connection, BaseConnection.class))
+                    : unwrap(connection, PGConnection.class).getCopyAPI();
+            try {
+                same(mode, manager.copyIn("COPY renames FROM STDIN", new StringReader(prefix + id + "\n")), 1L);
+            } catch (IOException e) {
+                throw new UncheckedIOException(e);
+            }
+            connection.rollback();
         });
     }
 
@@ -108,7 +148,7 @@ final class WaitingErrors {
         CLIENT.transaction("unseen").run(() -> {
             try (Connection connection = db.getConnection()) {
                 connection.setAutoCommit(false);
-                Connection driver = unwrap(connection);
+                Connection driver = unwrap(connection, PgConnection.class);
                 insert(connection, "kept");
                 Savepoint unseen = driver.setSavepoint();
                 insert(connection, "undone");
@@ -121,10 +161,10 @@ final class WaitingErrors {
     }
 
     /** Without the extension, unwrap() is refused while reads wait. */
-    private static Connection unwrap(Connection connection) throws SQLException {
+    private static <T> T unwrap(Connection connection, Class<T> type) throws SQLException {
         try (Statement set = connection.createStatement()) {
             set.execute("SET LOCAL treaty.reads = 'undecided'");
-            Connection driver = connection.unwrap(PgConnection.class);
+            T driver = connection.unwrap(type);
             set.execute("SET LOCAL treaty.reads = 'wait'");
             return driver;
         }
@@ -187,7 +227,7 @@ final class WaitingErrors {
                     } else if (local.equals("unusual savepoint")) {
                         connection.setSavepoint("é");
                     } else if (local.equals("unwrapped")) {
-                        unwrap(connection);
+                        unwrap(connection, PgConnection.class);
                     }
                     PreparedStatement batch = connection.prepareStatement("UPDATE items SET id = ? WHERE id = ?");
                     for (String id : List.of("none", from)) {

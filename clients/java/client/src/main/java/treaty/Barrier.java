@@ -148,9 +148,11 @@ public final class Barrier {
         try {
             result = local.behind(() -> work.run(local.transaction.connection(), json));
         } catch (Exception e) {
+            local.checkConflicts(e);
             String name = e.getClass().getSimpleName();
             throw isDecline(key, e) ? new RefusedException(Objects.toString(e.getMessage(), name), null, name, e) : e;
         }
+        local.checkConflicts(null);
         if (Boolean.FALSE.equals(result)) {
             throw new FalseResultException("the participant's " + key.op() + " has returned false, which counts as a failure;"
                     + " throw RefusedException to refuse a try or a saga's action, or return null or an object for a success");
@@ -181,6 +183,7 @@ public final class Barrier {
             }
             message.begin(local.transaction.connection());
             local.behind(Computation.of(() -> work.run(message)));
+            local.checkConflicts(null);
             local.confirmIntact(key);
             message.beforeCommit();
             return local.commit(null);
@@ -253,7 +256,7 @@ public final class Barrier {
      * transaction, or AT mode would undo the work a second time.
      */
     private <T, E extends Exception> T guard(Key key, Guarded<T, E> work) throws E {
-        var local = new Local("the barrier of " + key.xid());
+        var local = new Local("the barrier of " + key.xid(), key.xid());
         try {
             return new Context(local.scope, null, null).call(() -> {
                 try (local) {
@@ -289,7 +292,7 @@ public final class Barrier {
 
     private <T> T transact(String what, Statements<T> statements) {
         return Treaty.callOutside(() -> {
-            try (var local = new Local(what)) {
+            try (var local = new Local(what, null)) {
                 local.begin();
                 return local.commit(local.sql(statements));
             }
@@ -307,13 +310,14 @@ public final class Barrier {
     /** A local transaction whose own failures are unchecked, so that they stay apart from the work's. */
     private final class Local implements AutoCloseable {
         private final String what;
-        private final Scope scope = Scope.ofBarrier();
+        private final Scope scope;
         private LocalTransactions.Transaction transaction;
         private BarrierTables tables;
         private boolean committing;
 
-        Local(String what) {
+        Local(String what, String gid) {
             this.what = what;
+            scope = Scope.ofBarrier(gid);
         }
 
         void begin() {
@@ -331,6 +335,19 @@ public final class Barrier {
         /** Runs the application's work, which may write only where the barrier's statements have run. */
         <T, E extends Exception> T behind(Computation<T, E> work) throws E {
             return new Context(scope.forWork(), null, null).call(work);
+        }
+
+        /** Throws if the work has swallowed a lock conflict, so that the call repeats. `thrown` is the work's error, or null. */
+        void checkConflicts(Exception thrown) {
+            Scope.Problem swallowed = scope.statementConflict();
+            if (swallowed != null && (thrown instanceof RefusedException || !Treaty.isConflict(thrown))) {
+                var conflict = new ConflictException(what + ": " + swallowed.text(), scope.barrierGid(), "lock_conflict",
+                        swallowed.cause());
+                if (thrown != null) {
+                    conflict.addSuppressed(thrown);
+                }
+                throw conflict;
+            }
         }
 
         <T> T sql(Statements<T> statements) {

@@ -5,6 +5,7 @@ import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
+import treaty.internal.OwnSql;
 
 /** Runs the statements of the barrier and of Once on one connection. */
 final class Sql {
@@ -28,14 +29,14 @@ final class Sql {
     /** Returns the number of changed rows. */
     int update(String sql, Object... values) throws SQLException {
         try (PreparedStatement statement = connection.prepareStatement(sql)) {
-            return bind(statement, values).executeUpdate();
+            return OwnSql.call(bind(statement, values)::executeUpdate);
         }
     }
 
     /** Returns the first value of the first row, or null. */
     String query(String sql, Object... values) throws SQLException {
         try (PreparedStatement statement = connection.prepareStatement(sql);
-                ResultSet rows = bind(statement, values).executeQuery()) {
+                ResultSet rows = OwnSql.call(bind(statement, values)::executeQuery)) {
             return rows.next() ? rows.getString(1) : null;
         }
     }

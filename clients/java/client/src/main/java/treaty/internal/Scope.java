@@ -57,7 +57,7 @@ public final class Scope {
     private final StatementFailures dropped = new StatementFailures();
     /** The last own conflict that no later write has overcome. */
     private final AtomicReference<Throwable> openConflict = new AtomicReference<>();
-    private final StatementFailures statementConflicts = new StatementFailures();
+    private final StatementFailures statementConflicts;
     private final AtomicReference<Problem> declined = new AtomicReference<>();
     private final IncomingCall request;
     private final Receipts receipts;
@@ -65,6 +65,7 @@ public final class Scope {
     /** The hooks' sessions that belong to a barrier's local transaction, or null without a barrier. */
     private volatile Set<Object> barrierSessions;
     private volatile boolean behindBarrier;
+    private volatile String barrierGid;
     private volatile boolean answered;
     private volatile boolean failed;
     private volatile boolean undone;
@@ -95,11 +96,12 @@ public final class Scope {
     }
 
     private Scope(String xid, boolean block) {
-        this(xid, block, IncomingCall.NONE);
+        this(xid, block, IncomingCall.NONE, new StatementFailures());
     }
 
-    private Scope(String xid, boolean block, IncomingCall request) {
+    private Scope(String xid, boolean block, IncomingCall request, StatementFailures statementConflicts) {
         this.xid = xid;
+        this.statementConflicts = statementConflicts;
         this.block = block;
         this.request = request;
         this.receipts = new Receipts(this, request.token(), request.route());
@@ -118,22 +120,29 @@ public final class Scope {
     /** Returns a request's scope. The xid is null unless its route joins. */
     public static Scope ofRequest(String xid, IncomingCall request) {
         return xid == null && request.token() == null ? PUBLIC
-                : new Scope(xid == null ? null : requireXid(xid), false, request);
+                : new Scope(xid == null ? null : requireXid(xid), false, request, new StatementFailures());
     }
 
     /** Returns the scope of a barrier's own statements. They reveal its session, through any wrapper. */
-    public static Scope ofBarrier() {
+    public static Scope ofBarrier(String gid) {
         var scope = new Scope(null, false);
+        scope.barrierGid = gid;
         scope.barrierSessions = ConcurrentHashMap.newKeySet();
         return scope;
     }
 
-    /** Returns the scope of the application's work behind this barrier. */
+    /** Returns the scope of the application's work behind this barrier. The two share their statements' conflicts. */
     public Scope forWork() {
-        var scope = new Scope(null, false);
+        var scope = new Scope(null, false, IncomingCall.NONE, statementConflicts);
+        scope.barrierGid = barrierGid;
         scope.barrierSessions = Set.copyOf(barrierSessions);
         scope.behindBarrier = true;
         return scope;
+    }
+
+    /** Returns the gid of the barrier's call, or null. An ORM's flush runs in the barrier's own scope, so that has it too. */
+    public String barrierGid() {
+        return barrierGid;
     }
 
     public boolean isBehindBarrier() {

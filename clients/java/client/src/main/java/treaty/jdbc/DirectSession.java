@@ -14,6 +14,7 @@ import treaty.TreatyException;
 import treaty.internal.Backoff;
 import treaty.internal.Context;
 import treaty.internal.Json;
+import treaty.internal.OwnSql;
 import treaty.internal.Scope;
 import treaty.jdbc.SqlText.Kind;
 import treaty.jdbc.SqlText.Lock;
@@ -23,11 +24,12 @@ import treaty.jdbc.SqlText.Lock;
  * first statement that can write, and is sealed and registered before its COMMIT. A statement in autocommit is wrapped
  * in a local transaction of its own. After a locking statement, the local transaction waits for the global
  * transactions that hold the locked rows. With treaty.reads, a {@link ReadProbe} surrounds each statement that scans.
- * Both are left to the extension's hook where that is active.
+ * Both are left to the extension's hook where that is active. A guarded statement without an xid takes the same steps,
+ * with enter_outside() in place of the join, and without a seal.
  */
 final class DirectSession extends Session {
     private static final int CAPTURE_VERSION_MIN = 5;
-    /** The first version with after_read_or_repeat() and after_error(). */
+    /** The first version with after_read_or_repeat(), after_error() and enter_outside(). */
     private static final int REREAD_VERSION = 6;
     private static final int REREADS_MAX = 10;
     private static final Duration REPEAT_TIME = Duration.ofSeconds(10);
@@ -49,6 +51,10 @@ final class DirectSession extends Session {
     private boolean hooked;
     /** The application has unwrapped the connection in this local transaction, and can set savepoints unseen. */
     private boolean exposed;
+    /** The arguments of enter_outside() for the local transaction's last guarded statement, or null. */
+    private String outsideEntry;
+    /** Whether that call is known to hold. */
+    private boolean enteredOutside;
     /** Of the cursors that the local transaction has declared. */
     private Lock cursorLock = Lock.NONE;
     /** The last SET LOCAL treaty.strict that is known to hold, or null. */
@@ -64,6 +70,14 @@ final class DirectSession extends Session {
         NONE, WROTE_OUTSIDE, JOINED,
         /** A ROLLBACK TO may have undone the join. */
         MUST_REJOIN
+    }
+
+    /** How a statement waits for undecided rows. */
+    private enum Guard {
+        NONE,
+        /** It is an outside write that takes the full steps only if it finds no row. */
+        BY_KEY,
+        FULL
     }
 
     DirectSession(Hook hook, Connection connection, Postgres postgres, String url) {
@@ -113,14 +127,29 @@ final class DirectSession extends Session {
             return end(text, call);
         }
         boolean autocommit = postgres.isIdle() && connection.getAutoCommit();
-        if (autocommit && text.kind() == Kind.QUERY && (xid != null || text.changesRows())) {
-            return runWrapped(context, repeatable, () -> callAndWait(context, text, repeatable, false, call));
+        Guard guard = xid != null ? Guard.FULL : guardOutside(text, repeatable, call);
+        if (autocommit && guard == Guard.BY_KEY) {
+            try {
+                Object result = runWrappedOnce(context, false, call);
+                if (!((StatementCall) call).changedNoRow(result)) {
+                    return result;
+                }
+            } catch (SQLException e) {
+                if (!mayDependOnRows(Postgres.fieldsOf(e)) && !Postgres.mayRepeat(e)) {
+                    throw e;
+                }
+            }
+        }
+        if (autocommit && text.kind() == Kind.QUERY && guard != Guard.NONE) {
+            return runWrapped(context, repeatable, () -> callAndWait(text, repeatable, false, call));
+        } else if (autocommit && text.kind() == Kind.QUERY && text.changesRows()) {
+            return runWrappedOnce(context, false, call);
         }
         if (text.kind() == Kind.ESCAPE) {
             savepoints.loseTrack(); // also if it fails halfway
         }
         try {
-            Object result = autocommit ? call.call() : runInTransaction(context, text, repeatable, call);
+            Object result = autocommit ? call.call() : runInTransaction(context, text, guard, repeatable, call);
             savepoints.note(text.kind(), result instanceof Savepoint set ? Savepoints.nameOf(set) : text.savepoint());
             return result;
         } finally {
@@ -130,6 +159,27 @@ final class DirectSession extends Session {
                 local = context;
             }
         }
+    }
+
+    /** Decides whether a statement without an xid is guarded. clients/README.md has the rule. */
+    private Guard guardOutside(SqlText text, boolean repeatable, Computation<Object, SQLException> call) throws SQLException {
+        if (text.kind() != Kind.QUERY || !text.accessesRows() || !canGuardOutside()) {
+            return Guard.NONE;
+        }
+        boolean guarded = text.writesOrLocks() || text.fetches() && cursorLock != Lock.NONE
+                || hook.context().scope().barrierGid() != null
+                || text.changesRows() && text.scans() != SqlText.Scans.NONE && hook.writingRoutines(url)
+                        .isCalledIn(text.source(), () -> askCapture("SELECT treaty_at.writing_routines()"));
+        if (!guarded) {
+            return Guard.NONE;
+        }
+        return text.isSingleChange() && repeatable && !(enteredOutside && hooked)
+                && new ReadProbe(connection, postgres, url, hook.compiledProbes(), call).isByKey() ? Guard.BY_KEY : Guard.FULL;
+    }
+
+    private boolean canGuardOutside() {
+        return !hasJoined() && !postgres.isAborted() && !OwnSql.isRunning()
+                && hook.direct().getOrDefault(url, 0) >= REREAD_VERSION;
     }
 
     /** Runs Connection.releaseSavepoint(). */
@@ -158,13 +208,14 @@ final class DirectSession extends Session {
         return new SQLException(message, "deadlock".equals(verdict.get("reason")) ? "40001" : "25000", error);
     }
 
-    private Object runInTransaction(Context context, SqlText text, boolean repeatable,
+    private Object runInTransaction(Context context, SqlText text, Guard guard, boolean repeatable,
             Computation<Object, SQLException> call) throws SQLException {
         Kind kind = text.kind() == Kind.PASSIVE && hasJoined() && context.scope().xid() != null
                 && CHECKS.matcher(text.source()).find() ? Kind.QUERY : text.kind();
         if (kind == Kind.ROLLBACK_TO || kind == Kind.ESCAPE) {
             membership = membership == Membership.JOINED ? Membership.MUST_REJOIN : membership;
             strictMark = null;
+            enteredOutside = false;
             return call.call();
         } else if (postgres.isAborted() || kind == Kind.PASSIVE || kind == Kind.BEGIN) {
             String xid = context.scope().xid();
@@ -173,8 +224,23 @@ final class DirectSession extends Session {
             }
             return call.call();
         }
-        enter(context, "");
-        Object result = withRewind(kind, text.savepoint(), () -> callAndWait(context, text, repeatable, true, call));
+        enter(context, guard == Guard.FULL, "");
+        if (guard == Guard.BY_KEY) {
+            chooseOutsideEntry();
+            probes |= !enteredOutside; // the server then decides whether an error waits
+        }
+        Object result = guard == Guard.NONE && kind == Kind.QUERY ? call.call() : withRewind(kind, text.savepoint(), () -> {
+            if (guard == Guard.NONE) {
+                return call.call();
+            } else if (guard == Guard.BY_KEY) {
+                Object byKey = awaitingCauses(text, call);
+                if (!((StatementCall) call).changedNoRow(byKey)) {
+                    return byKey;
+                }
+                enter(context, true, "");
+            }
+            return callAndWait(text, repeatable, true, call);
+        });
         boolean wrote = text.writes() && mayHaveChanged(result);
         if (context.scope().xid() == null) {
             membership = wrote && membership == Membership.NONE ? Membership.WROTE_OUTSIDE : membership;
@@ -189,7 +255,7 @@ final class DirectSession extends Session {
     }
 
     private boolean errorsWait() {
-        return probes && hasJoined() && hook.direct().getOrDefault(url, 0) >= REREAD_VERSION;
+        return probes && (hasJoined() || outsideEntry != null) && hook.direct().getOrDefault(url, 0) >= REREAD_VERSION;
     }
 
     /**
@@ -197,26 +263,46 @@ final class DirectSession extends Session {
      * one between any two statements. A later rewind would destroy that, so treaty_rewind then lasts for one statement.
      */
     private Object withRewind(Kind kind, String name, Computation<Object, SQLException> steps) throws SQLException {
+        prepareRewind(kind, name);
+        try {
+            return steps.call();
+        } finally {
+            releaseRewind();
+        }
+    }
+
+    private void prepareRewind(Kind kind, String name) throws SQLException {
         if (exposed) {
             savepoints.loseTrack();
         }
         String command = errorsWait() && !postgres.autosaves() ? savepoints.prepare(kind, name) : null;
-        if (command == null) {
-            return steps.call();
-        }
         try {
-            send(command);
+            if (command != null) {
+                send(command);
+            }
         } catch (SQLException e) {
             savepoints.loseTrack();
             throw e;
         }
-        try {
-            return steps.call();
-        } finally {
-            if (exposed && !connection.isClosed() && !postgres.isAborted()) {
-                send(Savepoints.RELEASE_OWN);
-            }
+    }
+
+    /** Ends the savepoint that lasts for one statement after unwrap(). */
+    void releaseRewind() throws SQLException {
+        if (exposed && savepoints.isInOwn() && !connection.isClosed() && !postgres.isAborted()) {
+            savepoints.loseTrack();
+            send(Savepoints.RELEASE_OWN);
         }
+    }
+
+    /** Prepares for a COPY on the unwrapped connection. Returns null unless it is a COPY FROM whose error must wait. */
+    ErrorWait startCopy(String sql) throws SQLException {
+        var text = new SqlText(List.of(sql), true, postgres.backslashesEscape());
+        if (!text.calls() || !exposed || !errorsWait() || postgres.isIdle() || postgres.isAborted()) {
+            return null;
+        }
+        prepareRewind(Kind.QUERY, null);
+        long sent = System.nanoTime();
+        return error -> awaitCauses(error, text, sent, () -> null);
     }
 
     /** Shows the xid to the deadlock detector without taking the snapshot; see capture/03_detector.sql. */
@@ -230,11 +316,11 @@ final class DirectSession extends Session {
         send(set);
     }
 
-    private Object callAndWait(Context context, SqlText text, boolean repeatable, boolean explicit,
+    private Object callAndWait(SqlText text, boolean repeatable, boolean explicit,
             Computation<Object, SQLException> call) throws SQLException {
         cursorLock = cursorLock.or(text.cursorLock());
         Lock lock = text.fetches() ? text.lock().or(cursorLock) : text.lock();
-        if (context.scope().xid() != null && (probes || lock != Lock.NONE)) {
+        if (probes || lock != Lock.NONE) {
             long sent = System.nanoTime();
             lockWait = () -> null; // even if a further fetch needs no wait, its error must be seen
             fetchErrorWait = error -> {
@@ -244,12 +330,12 @@ final class DirectSession extends Session {
                 awaitCauses(error, text, sent, call);
             };
         }
-        if (hooked && context.scope().xid() != null) {
+        if (hooked) {
             return awaitingCauses(text, call);
         }
-        boolean waits = lock != Lock.NONE && context.scope().xid() != null;
-        // Capture finds the locked rows, which it keeps locked, by the plan.
-        boolean probed = (probes || waits) && context.scope().xid() != null && text.scans() != SqlText.Scans.NONE;
+        boolean waits = lock != Lock.NONE;
+        // Capture finds the locked rows, which it keeps locked under an xid, by the plan.
+        boolean probed = (probes || waits && hasJoined()) && text.scans() != SqlText.Scans.NONE;
         Computation<Object, SQLException> wait = () -> {
             if (waits) {
                 lockWait = () -> waitAfter("wait_for_locked_rows(" + (lock == Lock.KEY_SHARE) + ")");
@@ -264,9 +350,12 @@ final class DirectSession extends Session {
                     && hook.direct().getOrDefault(url, 0) >= REREAD_VERSION;
             return callWithProbe(text, repeatable, rereads, call, wait);
         }
-        Object result = awaitingCauses(text, call);
-        wait.call();
-        return result;
+        Computation<Object, SQLException> steps = () -> {
+            Object result = awaitingCauses(text, call);
+            wait.call();
+            return result;
+        };
+        return text.nowait() ? withNowait(steps) : steps.call();
     }
 
     /** Runs a statement, or with a null text the seal. Its error waits for the undecided changes that may have caused it. */
@@ -284,16 +373,18 @@ final class DirectSession extends Session {
     private void awaitCauses(SQLException error, SqlText text, long sent, Computation<Object, SQLException> call)
             throws SQLException {
         Map<String, Object> fields = Postgres.fieldsOf(error);
-        if (fields == null || OTHER_CAUSE.matcher((String) fields.get("state")).lookingAt() || !errorsWait()
-                || postgres.isIdle()) {
+        if (!mayDependOnRows(fields) || !errorsWait() || postgres.isIdle()) {
             return;
         }
         boolean autosave = !postgres.isAborted(); // the driver has undone the statement
-        if (!autosave && savepoints.rewind() == null) { // only a further fetch has no savepoint of the session
-            throw new SQLException("refused: a further fetch in " + local.scope().xid() + " has failed with "
+        if (!autosave && savepoints.rewind() == null) { // a further fetch, or a COPY with autosave
+            if (!hasJoined()) {
+                return;
+            }
+            throw new SQLException("refused: a further fetch or a COPY in " + local.scope().xid() + " has failed with "
                     + fields.get("state") + ", and an undecided row may have caused that. The hook cannot check it after"
-                    + " unwrap(), with autosave=always or inside an unknown savepoint; read this query without a fetch size",
-                    "0A000", error);
+                    + " unwrap(), with autosave=always or inside an unknown savepoint; read a query without a fetch size,"
+                    + " and copy without autosave", "0A000", error);
         }
         if (text != null) {
             fields.put("statement", ReadProbe.forJsonb(text.source()));
@@ -303,6 +394,11 @@ final class DirectSession extends Session {
         try {
             if (!autosave) {
                 send(savepoints.rewind());
+                enteredOutside = false;
+            }
+            if (!hasJoined()) {
+                enterOutside("");
+            } else if (!autosave) {
                 join("", local.scope());
             }
             new ReadProbe(connection, postgres, url, null, call).failAgain(() -> {
@@ -315,6 +411,11 @@ final class DirectSession extends Session {
                 throw failure;
             }
         }
+    }
+
+    /** Takes the fields of a server's error, or null. */
+    private static boolean mayDependOnRows(Map<String, Object> fields) {
+        return fields != null && !OTHER_CAUSE.matcher((String) fields.get("state")).lookingAt();
     }
 
     /** Tells capture of a NOWAIT, which no plan shows. A failed transaction loses the setting by its rollback. */
@@ -382,19 +483,28 @@ final class DirectSession extends Session {
         }
     }
 
-    /** Joins the context's global transaction, or says whether code without one may write. */
-    private void enter(Context context, String begin) throws SQLException {
+    /** Joins the context's global transaction, or says whether code without one may write, and whether it `waits`. */
+    private void enter(Context context, boolean waits, String begin) throws SQLException {
         String xid = context.scope().xid();
         if (xid == null && !hasJoined()) {
             // "on" also stops the hidden writes of unbound code if the role is not strict.
             String mark = context.scope() == Scope.UNBOUND ? "on" : "off";
             local = context;
+            String commands = begin;
             if (!mark.equals(strictMark)) {
                 String enclosing = hook.outsideOf();
-                send(begin + "SET LOCAL treaty.strict = " + mark
-                        + (enclosing == null ? "" : "; SET LOCAL treaty.outside_of = '" + enclosing + "'"));
-                strictMark = mark;
+                commands += "SET LOCAL treaty.strict = " + mark + "; "
+                        + (enclosing == null ? "" : "SET LOCAL treaty.outside_of = '" + enclosing + "'; ");
             }
+            if (waits) {
+                chooseOutsideEntry();
+            }
+            if (waits && !enteredOutside) {
+                enterOutside(commands);
+            } else if (!commands.isEmpty()) {
+                send(commands);
+            }
+            strictMark = mark;
         } else if (xid == null) {
             throw new SQLException("refused: the open local transaction belongs to " + local.scope().xid()
                     + ", whose block has ended; commit it inside the block", "25000");
@@ -409,6 +519,21 @@ final class DirectSession extends Session {
         }
     }
 
+    private void chooseOutsideEntry() {
+        String gid = hook.context().scope().barrierGid();
+        String own = gid != null ? gid : hook.outsideOf();
+        String entry = "'" + (Scope.isXid(own) ? own : "") + "', " + (gid != null); // a gid can be any text
+        enteredOutside &= entry.equals(outsideEntry);
+        outsideEntry = entry;
+    }
+
+    private void enterOutside(String commands) throws SQLException {
+        if (!enteredOutside) {
+            noteReads(askCapture(commands + ReadProbe.enterOutside(outsideEntry)));
+            enteredOutside = true;
+        }
+    }
+
     private void join(String begin, Scope scope) throws SQLException {
         String join = "SELECT pg_catalog.set_config('treaty.probes', 'on', true)"
                 + ", pg_catalog.set_config('treaty.inherits', 'on', true)"
@@ -416,11 +541,19 @@ final class DirectSession extends Session {
                 + ", treaty_at.join('" + scope.xid() + "', seal => true)"
                 + (scope.queues() ? ", pg_catalog.set_config('treaty.queue', 'on', true)" : "")
                 + ", pg_catalog.set_config('treaty.keeps', 'on', true)";
+        noteReads(askCapture(begin + "SELECT " + ReadProbe.confirm(scope.xid()) + " FROM (" + join + ") joined"));
+        membership = Membership.JOINED;
+    }
+
+    private void noteReads(String answer) {
+        probes = !answer.startsWith("off");
+        hooked = answer.endsWith("hooked");
+    }
+
+    /** Sends a query that may be the first to find capture's schema or functions gone. */
+    private String askCapture(String sql) throws SQLException {
         try {
-            String reads = query(begin + "SELECT " + ReadProbe.confirm(scope.xid()) + " FROM (" + join + ") joined");
-            probes = !reads.startsWith("off");
-            hooked = reads.endsWith("hooked");
-            membership = Membership.JOINED;
+            return query(sql);
         } catch (SQLException e) {
             if ("3F000".equals(e.getSQLState()) || "42883".equals(e.getSQLState())) { // no such schema or function
                 hook.direct().clear();
@@ -516,9 +649,9 @@ final class DirectSession extends Session {
         var backoff = new Backoff(5, 200);
         while (true) {
             try {
-                return runWrappedOnce(context, call);
+                return runWrappedOnce(context, true, call);
             } catch (SQLException e) {
-                if (!repeatable || context.scope().xid() == null || !Postgres.mayRepeat(e)
+                if (!repeatable || !Postgres.mayRepeat(e)
                         || context.scope().queuesAfter(e) // a repeat would keep the connection
                         || System.nanoTime() - deadline > 0 || !Backoff.sleep(backoff.nextMs())) {
                     throw e;
@@ -527,10 +660,11 @@ final class DirectSession extends Session {
         }
     }
 
-    private Object runWrappedOnce(Context context, Computation<Object, SQLException> call) throws SQLException {
+    private Object runWrappedOnce(Context context, boolean waits, Computation<Object, SQLException> call)
+            throws SQLException {
         boolean committing = false;
         try {
-            enter(context, "BEGIN; ");
+            enter(context, waits, "BEGIN; ");
             Object result = call.call();
             sealAndRegister();
             committing = true;
@@ -582,6 +716,8 @@ final class DirectSession extends Session {
         membership = Membership.NONE;
         hooked = false;
         exposed = false;
+        outsideEntry = null;
+        enteredOutside = false;
         cursorLock = Lock.NONE;
         savepoints.clear();
         strictMark = null;
@@ -596,20 +732,25 @@ final class DirectSession extends Session {
     }
 
     @Override
-    void expose() throws SQLException {
+    Object expose(Object driverObject, Class<?> type) throws SQLException {
         Context context = contextOf(new SqlText(List.of(), true, false));
         exposed = true;
         boolean autocommit = postgres.isIdle() && connection.getAutoCommit();
         if (autocommit && context.scope().xid() != null) {
             throw new SQLException("refused: in the global transaction " + context.scope().xid() + ", writes through"
                     + " the unwrapped connection would escape in autocommit; begin a local transaction first", "0A000");
-        } else if (!autocommit && !postgres.isAborted()) {
-            enter(context, "");
-            if (probes && !hooked && context.scope().xid() != null
-                    && query("SELECT treaty_at.reads_wait()::text").equals("true")) {
-                throw new SQLException("refused: in the global transaction " + context.scope().xid() + ", reads through the"
-                        + " unwrapped connection cannot wait; run SET LOCAL treaty.reads = 'undecided' first", "0A000");
-            }
+        } else if (autocommit || postgres.isAborted()) {
+            return driverObject;
         }
+        enter(context, canGuardOutside(), "");
+        Object watched = errorsWait() ? CopyErrors.watch(driverObject, type, this) : driverObject;
+        if (probes && (!hooked || watched == null) && context.scope().xid() != null
+                && query("SELECT treaty_at.reads_wait()::text").equals("true")) {
+            throw new SQLException("refused: in the global transaction " + context.scope().xid() + (hooked
+                    ? ", the errors of a COPY through " + type.getName() + " cannot wait; unwrap PGConnection or BaseConnection"
+                    : ", reads through the unwrapped connection cannot wait; run SET LOCAL treaty.reads = 'undecided' first"),
+                    "0A000");
+        }
+        return watched == null ? driverObject : watched;
     }
 }

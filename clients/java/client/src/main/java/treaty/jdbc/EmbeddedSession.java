@@ -34,7 +34,9 @@ final class EmbeddedSession extends Session {
     }
 
     @Override
-    void expose() { }
+    Object expose(Object driverObject, Class<?> type) {
+        return driverObject;
+    }
 
     @Override
     void abandon(SQLException why) { }

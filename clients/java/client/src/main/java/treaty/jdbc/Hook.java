@@ -21,6 +21,7 @@ public final class Hook {
     /** The version of capture's functions, if supported, by JDBC URL. A routing DataSource has several. */
     private final Map<String, Integer> direct = new ConcurrentHashMap<>();
     private final ProbeCache compiledProbes = new ProbeCache();
+    private final Map<String, WritingRoutines> writingRoutines = new ConcurrentHashMap<>();
     private final AtomicBoolean warnedOfWrapper = new AtomicBoolean();
 
     /** Marks a hooked connection, so that a second hook around it leaves it alone. */
@@ -79,6 +80,10 @@ public final class Hook {
 
     ProbeCache compiledProbes() {
         return compiledProbes;
+    }
+
+    WritingRoutines writingRoutines(String url) {
+        return writingRoutines.computeIfAbsent(url, absent -> new WritingRoutines());
     }
 
     /** Returns the thread's context, with this hook's defaults. */

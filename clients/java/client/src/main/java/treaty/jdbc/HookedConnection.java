@@ -116,7 +116,9 @@ final class HookedConnection extends Forwarder {
                 }
                 return null;
             case "unwrap":
-                return expose(original.call());
+                // The driver's own objects can write past the hook, as pgJDBC's CopyManager does.
+                Object driverObject = original.call();
+                return hasSession() ? session.expose(driverObject, (Class<?>) arguments[0]) : driverObject;
             default:
                 return original.call();
         }
@@ -150,14 +152,6 @@ final class HookedConnection extends Forwarder {
         }
         testSession.note(text, inner.getAutoCommit(), result);
         return result;
-    }
-
-    /** The driver's own objects can write past the hook, as pgJDBC's CopyManager does. */
-    private Object expose(Object driverObject) throws SQLException {
-        if (hasSession()) {
-            session.expose();
-        }
-        return driverObject;
     }
 
     /** Starts late, so that a lazy DataSource below has no reason to connect early. */

@@ -18,6 +18,7 @@ import java.time.temporal.Temporal;
 import java.util.Arrays;
 import java.util.Calendar;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.Map;
 import java.util.Set;
 import java.util.TreeMap;
@@ -39,6 +40,8 @@ final class Parameters {
     private static final Setter UNKNOWN = new Setter(null, null);
 
     private final Map<Integer, Setter> setters = new HashMap<>();
+    /** The indexes of the values that the driver may be able to send only once. */
+    private final Set<Integer> streams = new HashSet<>();
 
     private record Setter(Method method, Object[] arguments) { }
 
@@ -47,13 +50,19 @@ final class Parameters {
         String name = method.getName();
         if (name.equals("clearParameters")) {
             setters.clear();
+            streams.clear();
         } else if (name.equals("registerOutParameter")) {
             setters.put(0, UNKNOWN);
         } else if (method.getDeclaringClass() == PreparedStatement.class && name.startsWith("set")) {
             var copies = new Object[arguments.length];
             Arrays.setAll(copies, index -> copyOf(arguments[index]));
-            setters.put((Integer) arguments[0],
-                    Arrays.asList(copies).contains(UNKNOWN) ? UNKNOWN : new Setter(method, copies));
+            boolean isUnknown = Arrays.asList(copies).contains(UNKNOWN);
+            setters.put((Integer) arguments[0], isUnknown ? UNKNOWN : new Setter(method, copies));
+            if (isUnknown && !(arguments[1] instanceof byte[])) {
+                streams.add((Integer) arguments[0]);
+            } else {
+                streams.remove(arguments[0]);
+            }
         }
     }
 
@@ -78,7 +87,13 @@ final class Parameters {
     Parameters copy() {
         var copy = new Parameters();
         copy.setters.putAll(setters);
+        copy.streams.addAll(streams);
         return copy;
+    }
+
+    /** Returns whether the statement sends the same values if it is executed again. */
+    boolean canResend() {
+        return streams.isEmpty();
     }
 
     /** Returns the setters' arguments in order, or null if one is unknown. */

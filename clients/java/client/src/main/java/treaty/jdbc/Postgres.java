@@ -10,7 +10,7 @@ import org.postgresql.util.PSQLException;
 import org.postgresql.util.ServerErrorMessage;
 import treaty.internal.Json;
 
-/** What pgJDBC knows about a connection. Only this class needs that driver. */
+/** What pgJDBC knows about a connection. Only this class and {@link CopyErrors} need that driver. */
 final class Postgres {
     private final BaseConnection driver;
 

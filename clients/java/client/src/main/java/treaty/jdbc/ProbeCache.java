@@ -37,6 +37,24 @@ final class ProbeCache {
         private int findsInRow;
         private long compileAtNs;
         private Probe probe;
+        private boolean isByKey;
+        private Long askAtNs;
+
+        /** Counts a use by outside code, and returns whether the text is a write by key. It asks from the second use on. */
+        boolean isByKey(Computation<Boolean, SQLException> ask, long nowNs) throws SQLException {
+            synchronized (this) {
+                if (askAtNs == null || nowNs - askAtNs < 0) {
+                    askAtNs = askAtNs == null ? Long.valueOf(nowNs) : askAtNs;
+                    return isByKey;
+                }
+                askAtNs = nowNs + LIFE_NS;
+            }
+            boolean answer = ask.call();
+            synchronized (this) {
+                isByKey = answer;
+            }
+            return answer;
+        }
 
         /** Counts a use, compiles the probe if that is due, and returns it or null. */
         Probe use(Computation<Probe, SQLException> compile, long nowNs) throws SQLException {

@@ -106,8 +106,9 @@ final class ProxySession extends Session {
     }
 
     @Override
-    void expose() throws SQLException {
+    Object expose(Object driverObject, Class<?> type) throws SQLException {
         announce(contextOf(new SqlText(List.of(), false, false)).scope());
+        return driverObject;
     }
 
     @Override

@@ -73,6 +73,13 @@ final class ReadProbe {
                 + " WHEN " + hooked + " THEN 'on, hooked' ELSE 'on' END";
     }
 
+    /** Returns the query that takes the join's place without an xid. Its result is like that of {@link #confirm}. */
+    static String enterOutside(String arguments) {
+        return "SELECT pg_catalog.concat(CASE WHEN pg_catalog.current_setting('treaty.reads', true) <> ''"
+                + " OR treaty_at.waits_by_default(true) THEN 'on' ELSE 'off' END,"
+                + " CASE WHEN treaty_at.enter_outside(" + arguments + ") THEN ', hooked' END)";
+    }
+
     /**
      * A batch's plans are made before it runs, so no statement may change what a later one means.
      * Any statement but a write might, such as a CALL.
@@ -182,6 +189,20 @@ final class ReadProbe {
     boolean afterText() throws SQLException {
         cache = null;
         return afterText.call();
+    }
+
+    /** Returns whether the call is one UPDATE or DELETE that needs no probe if it finds its row, and can run again if not. */
+    boolean isByKey() throws SQLException {
+        Query query = call == null || call.queries().size() != 1 ? null : call.queries().getFirst();
+        if (query == null || query.sql().length() > Parameters.COMPILED_LENGTH_MAX || call.statement().isCloseOnCompletion()
+                || query.parameters() != null && !query.parameters().canResend()) {
+            return false;
+        }
+        var key = new ProbeCache.Key(url, connection.getMetaData().getUserName(), query.sql(), "by key");
+        return cache.entryOf(key).isByKey(() -> {
+            String text = serverText(query.sql(), query.parameters() != null, postgres.backslashesEscape());
+            return text != null && select("SELECT treaty_at.is_by_key(?)::text", null, text).equals("true");
+        }, System.nanoTime());
     }
 
     private ProbeCache.Entry entryOf(Query query) throws SQLException {

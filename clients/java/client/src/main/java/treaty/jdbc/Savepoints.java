@@ -72,6 +72,11 @@ final class Savepoints {
         return null;
     }
 
+    /** Returns whether treaty_rewind is the innermost savepoint. */
+    boolean isInOwn() {
+        return hasOwn && names.isEmpty();
+    }
+
     /** Follows a statement that has succeeded. */
     void note(Kind kind, String name) {
         if (!kind.namesSavepoint() && kind != Kind.ESCAPE) {

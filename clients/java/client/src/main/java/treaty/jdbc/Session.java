@@ -157,15 +157,15 @@ abstract class Session {
     }
 
     private static boolean failsAttempt(Context context, SQLException error) {
-        return context.scope().xid() != null && Treaty.isConflict(error);
+        return (context.scope().xid() != null || context.scope().barrierGid() != null) && Treaty.isConflict(error);
     }
 
     /**
-     * Records the failure of a further fetch, and returns the application's error. A repeat of the statement may not
+     * Records the failure of a further fetch or of a COPY's data, and returns the application's error. A repeat of the statement may not
      * fetch as far, so none overcomes it.
      */
     final SQLException fetchFailed(SQLException thrown, ErrorWait wait) {
-        Context context = local != null ? local : hook.context();
+        Context context = local != null && local.scope() != Scope.UNBOUND ? local : hook.context();
         SQLException error = thrown;
         try {
             if (wait != null) {
@@ -247,8 +247,8 @@ abstract class Session {
 
     abstract boolean mayHideWrite(SqlText text);
 
-    /** Prepares for statements that the application runs on the driver's own objects. */
-    abstract void expose() throws SQLException;
+    /** Prepares for statements that the application runs on the driver's own object, and returns what it gets as that `type`. */
+    abstract Object expose(Object driverObject, Class<?> type) throws SQLException;
 
     /** Records that the local transaction is over, and that the application may not know. */
     abstract void abandon(SQLException why);
@@ -320,9 +320,9 @@ abstract class Session {
         }
     }
 
-    /** Skips the result of a BEGIN before the query. */
+    /** Skips the results of a BEGIN and of each SET before the query. */
     static String firstValue(Statement executed) throws SQLException {
-        if (executed.getUpdateCount() != -1) {
+        while (executed.getUpdateCount() != -1) {
             executed.getMoreResults();
         }
         try (ResultSet rows = executed.getResultSet()) {

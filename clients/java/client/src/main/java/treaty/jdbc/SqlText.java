@@ -32,6 +32,9 @@ final class SqlText {
     private boolean calls;
     private boolean mayWrite;
     private boolean changesRows;
+    private boolean accessesRows;
+    private boolean writesOrLocks;
+    private boolean singleChange;
     private boolean chains;
     private Lock lock = Lock.NONE;
     private Lock cursorLock = Lock.NONE;
@@ -99,6 +102,7 @@ final class SqlText {
             }
         }
         plainWrite &= statements == 1;
+        singleChange &= statements == 1;
         if (statements > 1 && kind.controls()) {
             kind = Kind.ESCAPE;
         }
@@ -165,6 +169,21 @@ final class SqlText {
     /** A statement that may write is neither DDL nor a command that cannot run in a transaction. */
     boolean changesRows() {
         return changesRows;
+    }
+
+    /** A statement reads or writes rows, and is neither DDL nor maintenance. */
+    boolean accessesRows() {
+        return accessesRows;
+    }
+
+    /** Such a statement is a write, a CALL, a DO or a COPY FROM, or has a lock. */
+    boolean writesOrLocks() {
+        return writesOrLocks;
+    }
+
+    /** It is one UPDATE or DELETE, without WITH. */
+    boolean isSingleChange() {
+        return singleChange;
     }
 
     /** An EXECUTE may have a locking clause. */
@@ -257,6 +276,11 @@ final class SqlText {
                     || head[0].equals("{") && head[1].equals("CALL");
             mayWrite |= runs || parenthesis;
             changesRows |= runs || parenthesis && QUERIES.contains(head[0]);
+            boolean accesses = runs || QUERIES.contains(head[0]);
+            accessesRows |= accesses;
+            writesOrLocks |= write || CODE.contains(head[0]) || head[0].equals("EXECUTE")
+                    || head[0].equals("COPY") && !hasTo || accesses && locks != Lock.NONE;
+            singleChange = head[0].equals("UPDATE") || head[0].equals("DELETE");
         }
         return words > 0;
     }

@@ -389,7 +389,7 @@ export class DirectSession {
 			try {
 				if (!NO_ROW.test((await sendUnguarded()) ?? '')) return;
 			} catch (error) {
-				if (!call.repeatable || !(fieldsOf(error) ?? (error as ServerError).hint === REPEATABLE_HINT)) throw error;
+				if (!call.repeatable || !fieldsOf(error)) throw error;
 				await this.#rollback();
 			}
 		}

@@ -28,8 +28,12 @@ func checkIncrements(t *testing.T, increment func(id string) error) {
 	holder := must(newClient().Begin(background, "holder", treaty.TxOptions{}))
 	must(conn.Exec(treaty.WithXID(background, holder), "UPDATE items SET n = 0 WHERE id = $1", id))
 	time.AfterFunc(100*time.Millisecond, func() { must(0, newClient().Rollback(background, holder, "test")) })
-	must(0, increment(id))
+	err := increment(id)
 	awaitEnd(t, holder)
+	if treaty.IsConflict(err) { // unless the rollback came first
+		err = increment(id)
+	}
+	must(0, err)
 	var n int
 	must(0, conn.QueryRow(background, "SELECT n FROM items WHERE id = $1", id).Scan(&n))
 	same(t, n, 104)

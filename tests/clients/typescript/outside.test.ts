@@ -48,7 +48,11 @@ async function checkIncrements(increment: (id: string) => PromiseLike<unknown>):
 	await outside(() => pool.query('INSERT INTO items VALUES ($1, 100)', [id]));
 	for (let i = 0; i < 3; i++) await increment(id);
 	await withXid(holder, () => pool.query('UPDATE items SET n = 0 WHERE id = $1', [id]));
-	await Promise.all([increment(id), sleep(100).then(() => treaty.rollback(holder))]);
+	const [first] = await Promise.allSettled([increment(id), sleep(100).then(() => treaty.rollback(holder))]);
+	if (first.status === 'rejected') {
+		assert.equal((first.reason as { code: string }).code, '40001');
+		await increment(id);
+	}
 	assert.deepEqual(await itemsLike(id), [104]);
 }
 

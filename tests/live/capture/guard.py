@@ -34,6 +34,8 @@ INSERT INTO v VALUES (1, 1.0, 'Ab', 'Ab', '01', 5, 'Ab', 1, 'open', 1, 1, '[1,5)
 """
 DEBIT = "UPDATE account SET balance = balance - 30 WHERE id = 1"
 TOP_UP = "UPDATE account SET balance = balance + 5 WHERE id = 1"
+# The extension also makes a scan wait, which under an old snapshot fails even after a commit.
+ONLY_TRIGGERS = "SET treaty.reads = undecided"
 LATE_CARD = "INSERT INTO late_card VALUES (9, 9)"
 
 # The holder's statement, and one that must wait for it.
@@ -92,8 +94,8 @@ def test_a_direct_writer_waits_for_the_decision(w):
         check_equal("a freed NULL", waiting.result().state, None)
     for level in LEVELS:
         writer.sql(f"SET default_transaction_isolation = '{level}'")
-        if NATIVE and level != LEVELS[0]:  # under an old snapshot, a scan's wait fails even after a commit
-            writer.sql("SET treaty.reads = undecided")
+        if level != LEVELS[0]:
+            writer.sql(ONLY_TRIGGERS)
         for held, text in CONFLICTS:
             for decision in ("commit", "rollback"):
                 xid = hold(w, db, held)
@@ -106,7 +108,7 @@ def test_a_direct_writer_waits_for_the_decision(w):
                 answer = waiting.result()
                 has_failed = answer.state == "40001" and xid in answer.error["M"]
                 if NATIVE and text.startswith("INSERT"):  # it can wait before it writes, and meet the restored rows
-                    has_failed |= answer.state in ("23503", "23505", "23P01")
+                    has_failed |= answer.state in ("23503", "23505", "23P01", "40001")
                 check(
                     f"{level}: {text} after the {decision} of {held}",
                     not answer.error if decision == "commit" else has_failed,
@@ -151,6 +153,7 @@ def test_a_job_outlasts_a_slow_holder(w):
 def test_an_old_snapshot_misses_no_lock(w):
     db = w.database(SCHEMA)
     writer = db.direct()
+    writer.sql(ONLY_TRIGGERS)
     for level in LEVELS[1:]:
         for held, text in [*CONFLICTS, (DEBIT, "TRUNCATE account CASCADE"), (DEBIT, "ALTER TABLE account ADD n int")]:
             db.root.sql(ROWS)

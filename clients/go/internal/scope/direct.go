@@ -730,7 +730,7 @@ func (st *Statement) commit(conn Conn, err error) error {
 
 // awaitRepeat reports whether a wrapped statement is to run again, after the backoff.
 func (st *Statement) awaitRepeat(err error) bool {
-	if err == nil || st.scope.XID == "" && !st.guarded || pgField(err, "Hint") != repeatHint {
+	if err == nil || st.scope.XID == "" || pgField(err, "Hint") != repeatHint {
 		return false
 	}
 	if st.scope.Queues.Load() && rowOf(err) != "" {

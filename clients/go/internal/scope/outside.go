@@ -135,8 +135,7 @@ func (st *Statement) startOutside(conn Conn) error {
 func (st *Statement) restartOutside(conn Conn, changed bool, err error) (again bool, _ error) {
 	d := st.direct
 	inAutocommit := st.Wrapped || d.status == Idle
-	missed := st.ByKey && (err == nil && !changed ||
-		inAutocommit && (!otherCause.MatchString(SQLState(err)) || pgField(err, "Hint") == repeatHint))
+	missed := st.ByKey && (err == nil && !changed || inAutocommit && !otherCause.MatchString(SQLState(err)))
 	// A procedure cannot commit inside a wrapper.
 	commits := st.Wrapped && !st.marks && st.Scans == ScansCode && SQLState(err) == "2D000"
 	if !missed && !commits {

@@ -135,7 +135,7 @@ final class DirectSession extends Session {
                     return result;
                 }
             } catch (SQLException e) {
-                if (!mayDependOnRows(Postgres.fieldsOf(e)) && !Postgres.mayRepeat(e)) {
+                if (!mayDependOnRows(Postgres.fieldsOf(e))) {
                     throw e;
                 }
             }

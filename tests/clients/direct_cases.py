@@ -275,7 +275,12 @@ def a_deferred_constraint_fails_before_the_registration(s: Service, hook: str) -
 @direct_case
 def a_write_that_cannot_be_undone_is_refused(s: Service, hook: str) -> None:
     for local in LOCALS:
-        for text in ("CREATE TABLE escaped (id int)", "SELECT lo_from_bytea(0, 'escaped')"):
+        for text in (
+            "CREATE TABLE escaped (id int)",
+            "SELECT lo_from_bytea(0, 'escaped')",
+            "NOTIFY escaped",
+            "SELECT pg_notify('escaped', '')",
+        ):
             s.run(block(sql(hook, local, text)), error="database")
             same(s.error["code"], "0A000")
     same(s.world.admin("SELECT to_regclass('escaped') IS NULL, count(*) FROM pg_largeobject"), [("t", "0")])

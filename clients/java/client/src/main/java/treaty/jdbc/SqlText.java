@@ -245,7 +245,8 @@ final class SqlText {
                 if (words == 0 && SCANS.contains(token)
                         || head[0].equals("INSERT") && (token.equals("SELECT") || token.equals("TABLE"))) {
                     scans = Scans.PLAN;
-                } else if (head[0].equals("CREATE") || head[0].equals("COPY") && token.equals("TO")) {
+                } else if (head[0].equals("CREATE") || head[0].equals("NOTIFY")
+                        || head[0].equals("COPY") && token.equals("TO")) {
                     scans = Scans.TABLES;
                 } else if (words == 0 && CODE.contains(token)) {
                     scans = Scans.CODE;

@@ -303,7 +303,8 @@ class Session:
         if waits is None and routines.is_due():
             await link.flush()
             if link.status() is not Status.FAILED and await link.ask_aside(link.test(_HAS_CAPTURE)):
-                routines.note(await link.ask_aside(link.value("treaty_at.writing_routines()")) or "")
+                names = await link.ask_aside(link.value("treaty_at.writing_routines()"))
+                routines.note(names or "")
         if waits is None and not (routines.call and routines.call.search(sql)):
             return False
         await link.flush()

@@ -36,12 +36,12 @@ class Scans(IntEnum):
     CODE = 3  # capture finds the tables in the text of a CALL or DO
 
 
-class Guard(Enum):
+class Guard(IntEnum):
     """What a statement without an xid waits for."""
 
-    NONE = auto()
-    ERRORS = auto()  # a write by key needs no probe, unless it fails
-    ALL = auto()  # as in a block
+    NONE = 0
+    ERRORS = 1  # a write by key needs no probe, unless it fails
+    ALL = 2  # as in a block
 
 
 class Text(NamedTuple):

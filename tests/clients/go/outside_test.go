@@ -62,7 +62,13 @@ func TestAnOutsideWriteByKeyCountsOnceIfQueryHidesItsCount(t *testing.T) {
 		eachSQLDriver(t, dsn, func(t *testing.T, db *sql.DB) {
 			checkIncrements(t, func(id string) error { return errorOf(db.ExecContext(background, incrementByKey, id, "")) })
 			for _, query := range []string{incrementByKey, incrementByKey + " RETURNING n"} {
-				checkIncrements(t, func(id string) error { return must(db.QueryContext(background, query, id, "")).Close() })
+				checkIncrements(t, func(id string) error {
+					rows, err := db.QueryContext(background, query, id, "")
+					if err != nil {
+						return err
+					}
+					return rows.Close()
+				})
 			}
 		})
 	}

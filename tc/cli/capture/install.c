@@ -57,11 +57,12 @@ static const char refuse_unsupported[] =
 	"  END IF;\n"
 	"END $$;\n";
 
-/* Version 6 is the first with these refusals. The services of an earlier installation are running. */
+/* Version 6 is the first with these refusals. The services of an earlier installation are running.
+ * The script itself refuses a role that may not read the settings. */
 static const char note_upgrade[] =
 	"DO $$\n"
 	"BEGIN\n"
-	"  IF pg_catalog.to_regprocedure('treaty_at.settings()') IS NOT NULL THEN\n"
+	"  IF pg_catalog.has_function_privilege(pg_catalog.to_regprocedure('treaty_at.settings()'), 'EXECUTE') THEN\n"
 	"    PERFORM pg_catalog.set_config('treaty.adds_refusals',\n"
 	"      (pg_catalog.string_to_array(treaty_at.settings() ->> 'format', '.')::int[] < '{1,6}')::text, true);\n"
 	"  END IF;\n"

@@ -155,6 +155,9 @@ func (b *Barrier[T]) guard(ctx context.Context, gid string, work func(context.Co
 	}
 	// Statements in tx keep the scope of its Begin, so only other connections see the second one.
 	own, behind := scope.Of(ctx).Outside(), &scope.Scope{BehindBarrier: true, BarrierGID: gid}
+	if gid != "" && scope.Of(ctx).XID != "" {
+		own = new(scope.Scope) // a proxy would take the xid of the request's header for the call's own
+	}
 	own.BarrierGID = gid
 	ctx = scope.With(ctx, own)
 	tx, err := b.db.Begin(ctx)

@@ -23,6 +23,7 @@ static const struct {
 	{ "conditional", offsetof(struct column, conditional) },
 	{ "overwritten", offsetof(struct column, overwritten) },
 	{ "version", offsetof(struct column, version) },
+	{ "declared", offsetof(struct column, declared) },
 };
 
 static bool *flag_of(struct column *c, size_t i)

@@ -45,6 +45,8 @@ struct column {
 	/* The undo advances it; see plan_advance(). A record and a plan have it as .stamped
 	 * too, so that no agent compares it. */
 	bool version;
+	/* Its writer has it in version_columns, so any agent advances it. */
+	bool declared;
 	bool overwritten; /* a trigger sets it at an INSERT */
 	/* Key columns: values that are equal for the database may be spelled
 	 * differently (collation, citext, padding). Then each row brings the

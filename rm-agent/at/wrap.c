@@ -89,6 +89,8 @@ static struct treaty_at *at_new(const struct at_link *link, struct db *db,
 			       : E_NOMEM;
 	if (rc == OK)
 		rc = targets_init(&at->targets, at->mem);
+	at->targets.version_columns = link->version_columns;
+	at->targets.data_columns = link->data_columns;
 	if (rc == OK)
 		rc = trust_init(&at->trust, at->mem);
 	at->trust.used = &at->local.waived;

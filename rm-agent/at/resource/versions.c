@@ -174,7 +174,7 @@ int undoing_advance_versions(struct undoing *u, size_t table)
 		const struct column *c = &t->columns[i];
 		const size_t place = table_find_column(now, c->name);
 		const bool is_named =
-			c->version ||
+			c->version || c->declared ||
 			table_list_has(u->r->link.version_columns, t->schema,
 				       t->name, c->name);
 		struct version *v;

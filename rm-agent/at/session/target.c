@@ -1,5 +1,6 @@
 #include "rm-agent/at/session/target.h"
 
+#include "base/conf/table_list.h"
 #include "base/hash.h"
 #include "base/os/clock.h"
 #include "rm-agent/at/text/server.h"
@@ -337,6 +338,19 @@ static int describe_select(struct target *t)
 	return OK;
 }
 
+/* The undo record carries the marks, because the agent that undoes it may lack the options. */
+static void mark_declared(const struct targets *all, const struct table *t)
+{
+	struct column *columns = (struct column *)t->columns;
+
+	for (size_t i = 0; i < t->n_columns; i++)
+		columns[i].declared =
+			table_list_has(all->version_columns, t->schema, t->name,
+				       columns[i].name) &&
+			!table_list_has(all->data_columns, t->schema, t->name,
+					columns[i].name);
+}
+
 static int load(struct targets *all, struct target *t, struct db *db,
 		struct bytes schema, struct bytes name)
 {
@@ -369,6 +383,8 @@ static int load(struct targets *all, struct target *t, struct db *db,
 			     ? catalog_load(db, schema, name, arena,
 					    &t->source->cat)
 			     : E_NOMEM;
+		if (rc == OK)
+			mark_declared(all, t->source->cat.table);
 		t->seen_ms = t->rights_ms = clock_ms();
 	}
 	if (rc != OK)

@@ -99,6 +99,7 @@ struct targets {
 		settings; /* of the session, when the tables were described */
 	bool unverified;  /* targets_verify() must run before any is used */
 	uint64_t verified_ms;
+	const char *version_columns, *data_columns; /* the options, or NULL */
 	struct shared_catalog *shared; /* NULL while the resource is unknown */
 	/* MySQL: a hash of SHOW GRANTS, the server's count of DDL statements, and when
 	 * each was read. */

@@ -291,6 +291,10 @@ static void print_text(struct cli *c, const struct check_report *r,
 		"\n%s for AT mode. Tables: %zu protected, %zu partly, %zu with a refused write.\n",
 		s->ready ? "Ready" : "Not ready", s->tables[CHECK_PROTECTED],
 		s->tables[CHECK_PARTLY], s->tables[CHECK_REFUSED]);
+	if (r->undeclared)
+		buf_put_text(
+			&c->out,
+			"Some other writes are refused until they are declared; see above.\n");
 	if (r->n_routines > 0)
 		buf_printf(&c->out,
 			   "Calls of %zu routine%s are refused; see above.\n",

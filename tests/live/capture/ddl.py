@@ -303,7 +303,7 @@ def test_an_old_row_does_not_pass_a_check_that_counts_other_rows(w):
             ALTER TABLE booking ADD CONSTRAINT rule CHECK ({check_sql}); INSERT INTO booking VALUES (1, 7)""",
         )
         xid = hold(service, "DELETE FROM booking")
-        service.sql("SET LOCAL treaty.reads = undecided; INSERT INTO booking VALUES (2, 7)")  # the extension would wait
+        service.sql("SET treaty.reads = undecided; INSERT INTO booking VALUES (2, 7)")  # the extension would wait
         db.root.fails(f"SELECT treaty_at.undo('{xid}')", "23000", "nothing is undone", "rule")
         service.sql("DELETE FROM booking")
         undo(db, xid)

@@ -28,9 +28,12 @@ class Shop:
             w.sql(self.dsn, "CREATE DATABASE captured")
             self.dsn = self.dsn.rpartition("/")[0] + "/captured"
             w.install_capture(self.dsn, DECLARED)
-        self.proxy = w.proxy(DECLARED, databases=[self.dsn])
-        self.proxied = with_port(self.dsn, self.proxy.ports[kind])
+        self.serve()
         self.local_time = "datetime" if self.is_mysql else "timestamp"
+
+    def serve(self):
+        self.proxy = w.proxy(DECLARED, databases=[self.dsn])
+        self.proxied = with_port(self.dsn, self.proxy.ports["mysql" if self.is_mysql else "postgresql"])
 
     def table(self, columns, *rows):
         """Makes the table that `{t}` means from now on. Its first columns are the key and `n`."""
@@ -194,6 +197,19 @@ def test_capture_knows_the_triggers_that_set_a_time_at_every_update(s):
         with_trigger(s, "timestamp", body, condition)
         s.undo("UPDATE {t} SET n = 1, touched = now()")
         check_equal(f"{body} {condition}", s.sql("SELECT DISTINCT touched FROM {t}"), LONG_AGO)
+
+
+def test_a_declared_counter_goes_on_although_the_undoing_agent_lacks_the_option(s):
+    if s.captured:
+        return
+    s.table("version int", "5")
+    xid = s.branches(RAISE.replace("{c}", "version"))
+    check_equal("the proxy's exit status", s.proxy.stop(), 0)
+    undeclared = w.proxy(databases=[s.dsn])
+    roll_back(xid)
+    check_equal("the row", s.sql("SELECT n, version FROM {t}"), "0 7")
+    check_equal("the other proxy's exit status", undeclared.stop(), 0)
+    s.serve()
 
 
 def test_a_record_tells_every_agent_not_to_compare_a_version(s):

@@ -148,8 +148,13 @@ BEGIN
   FROM pg_event_trigger_ddl_commands();
   PERFORM treaty_at.enrol_related(tables);
   PERFORM treaty_at.guard_neighbours(tables);
-  PERFORM treaty_at.notice_routines(ARRAY(SELECT objid FROM pg_event_trigger_ddl_commands()
-                                          WHERE classid = 'pg_proc'::regclass));
+  -- An extension's script may replace no function of ours, so its routines count when its command ends.
+  PERFORM treaty_at.notice_routines(ARRAY(
+    SELECT objid FROM pg_event_trigger_ddl_commands() WHERE classid = 'pg_proc'::regclass AND NOT in_extension
+    UNION ALL
+    SELECT d.objid FROM pg_event_trigger_ddl_commands() c
+    JOIN pg_depend d ON d.refclassid = c.classid AND d.refobjid = c.objid AND d.classid = 'pg_proc'::regclass
+    WHERE c.classid = 'pg_extension'::regclass AND NOT c.in_extension));
 
   FOR rel IN SELECT oid FROM pg_class WHERE oid = ANY (tables) AND TG_TAG LIKE 'CREATE TABLE%'
                AND treaty_at.treatment(oid) = 'captured' AND NOT treaty_at.is_captured(oid) LOOP

@@ -255,6 +255,21 @@ def test_code_that_reads_an_undecided_row_waits(w):
             release(db, xid), release(db, holder)
 
 
+def test_a_function_in_c_waits_unless_it_is_known_to_read_no_table(w):
+    for form, is_native in FORMS.items():
+        db = database(w, TABLES, is_native)
+        db.root.sql(
+            """CREATE EXTENSION refint; CREATE EXTENSION "uuid-ossp"; CREATE TRIGGER t AFTER INSERT ON other
+            FOR EACH ROW EXECUTE FUNCTION check_primary_key('n', 'account', 'balance')"""
+        )
+        session, holder = db.direct(), hold(db, "UPDATE account SET balance = 1000 WHERE id = 1")
+        answer = impatiently(session, is_native, "INSERT INTO other VALUES (2, 1000)")[1]
+        check(f"{form}: the trigger's query waits", is_conflict(answer), vars(answer))
+        answer = impatiently(session, is_native, "SELECT uuid_generate_v4() FROM account WHERE id = 2")[1]
+        check_equal(f"{form}: a common extension's function", answer.error, None)
+        undo(db, holder)
+
+
 def test_code_does_not_refuse_for_an_undecided_row(w):
     for form, is_native in FORMS.items():
         db = database(w, "SELECT", is_native)

@@ -99,7 +99,7 @@ def test_only_the_own_locking_reads_count(w):
     rival, stranger, xid = impatient(db), db.direct(), hold(db, "UPDATE account SET balance = 1000 WHERE id = 1")
     refers = "INSERT INTO card VALUES (1, 1); SELECT FROM account WHERE id = 2 FOR UPDATE;"
     for theirs in "SELECT", "INSERT INTO card VALUES (2, 1)", "SELECT FROM account WHERE id = 1 FOR SHARE":
-        stranger.sql("BEGIN; " + theirs)
+        stranger.sql("BEGIN; SET LOCAL treaty.outside = off; " + theirs)  # or the extension makes it wait
         meets(rival, refers + WAIT, None)
         meets(rival, refers + "SELECT FROM account WHERE id = 1 FOR SHARE;" + WAIT, xid)
         meets(rival, "SELECT FROM account WHERE id = 1 FOR KEY SHARE; SELECT treaty_at.wait_for_locked_rows(true)", xid)
@@ -327,7 +327,8 @@ def test_other_inserts_do_not_wait(w):
         "WITH gone AS (DELETE FROM other RETURNING id) INSERT INTO other SELECT id + 1 FROM gone",
     ):
         meets(rival, text, None)
-    rival.sql("INSERT INTO account VALUES (20) ON CONFLICT DO NOTHING")  # outside a global transaction
+    unhooked = rival.attempt("INSERT INTO account VALUES (20) ON CONFLICT DO NOTHING")
+    check_equal("without an xid and a hook", unhooked.state, "40001" if NATIVE else None)
 
 
 FORCE = "ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY own ON t USING (is_app())"

@@ -72,7 +72,7 @@ def an_outside_write_ends_as_in_one_database(s: Service, hook: str) -> None:
         same((text, values(s, hook, item)), (text, expected))
 
 
-@pooled_case
+@in_every_way
 def an_outside_save_of_an_undone_value_is_a_conflict(s: Service, hook: str) -> None:
     for local in "auto", "commit":
         item = new_item(s, hook)
@@ -81,7 +81,7 @@ def an_outside_save_of_an_undone_value_is_a_conflict(s: Service, hook: str) -> N
         for _ in range(2):  # a text's later uses take another path
             holder = hold(s, hook, EMPTY.format(item))
             error = after(s, holder, "rollback", lambda body=body: fetch(s.url + "/run", body))[1]["error"]
-            assert error and error["code"] == "40001", error
+            assert error and error["code"] in ("40001", "1213"), error
             same(values(s, hook, item), [100])
 
 

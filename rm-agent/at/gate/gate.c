@@ -10,6 +10,7 @@
 #include "rm-agent/at/protect/outside.h"
 #include "rm-agent/at/session/behind_barrier.h"
 #include "rm-agent/at/session/kept_locks.h"
+#include "rm-agent/at/session/outside_save.h"
 #include "rm-agent/at/shape/shape.h"
 #include "rm-agent/at/text/glance.h"
 #include "rm-agent/at/wrap.h"
@@ -508,6 +509,7 @@ static int route_outside(struct at_gate *g, const struct sql_script *script,
 	}
 	if (checked)
 		return OK;
+	outside_save_watch(at, script);
 	if (waits)
 		rc = outside_await_database(at);
 	if (rc == OK)
@@ -543,6 +545,7 @@ static int route_leniently(struct at_gate *g, const struct sql_script *script,
 	}
 	if (rc == OK && is_known)
 		return route_outside(g, script, sql, route);
+	outside_save_watch(at, script);
 	if (rc == OK)
 		rc = outside_await_database(at);
 	if (rc != OK)

@@ -698,7 +698,10 @@ int named_keys_collect(const struct work *statement, uint64_t n_locked,
 	const bool writes = work_writes(statement);
 	const bool fires =
 		writes && scans_has_reading_trigger(statement->target);
-	const bool met_rows = has_met_rows(statement);
+	/* Not for each INSERT, because it takes lookups. A barrier's call has few attempts. */
+	const bool foresees_rows = check->is_before_run && at->behind_barrier &&
+				   st->kind == SQL_INSERT;
+	const bool met_rows = foresees_rows || has_met_rows(statement);
 	const int error = statement->failed ? db_error(at->db)->native : 0;
 	const bool has_child = error == ER_ROW_IS_REFERENCED ||
 			       error == ER_ROW_IS_REFERENCED_2;
@@ -732,7 +735,8 @@ int named_keys_collect(const struct work *statement, uint64_t n_locked,
 		rc = scans_add_triggers(&scans, &w, statement->target->table);
 	if (rc == OK && has_child)
 		rc = add_referenced_keys(statement, &keys);
-	if (rc == OK && (no_parent || may_have_skipped_orphan(statement)))
+	if (rc == OK &&
+	    (no_parent || foresees_rows || may_have_skipped_orphan(statement)))
 		rc = add_parent_keys(&w, &e, no_parent, &keys,
 				     &check->is_unnamed);
 	if (rc == OK && (met_rows || is_duplicate))
@@ -741,7 +745,8 @@ int named_keys_collect(const struct work *statement, uint64_t n_locked,
 	if (rc == OK)
 		rc = add_tables(&w, &e, &scans, n_locked,
 				may_have_skipped(statement));
-	if (rc == OK)
+	/* The query for a join's values may lock rows. */
+	if (rc == OK && !(check->is_before_run && n_tables > 1))
 		rc = scans_add_noted(&scans, &w, false);
 	if (rc == OK)
 		rc = scans_add_calls(&scans, &w);

@@ -7,6 +7,7 @@
 #include "rm-agent/at/read/wait_keys.h"
 #include "rm-agent/at/session/home.h"
 #include "rm-agent/at/session/kept_locks.h"
+#include "rm-agent/at/session/outside_save.h"
 #include "rm-agent/at/session/wait.h"
 #include "rm-agent/at/text/glance.h"
 #include "rm-agent/at/text/intent.h"
@@ -14,9 +15,7 @@
 
 #define SAVEPOINT "treaty_outside"
 
-/* OUTSIDE_HOLDING_MS for a statement that cannot be repeated. */
-#define LAST_HOLDING_MS 1000
-#define BACKOFF_MS      10
+#define BACKOFF_MS 10
 
 /* MariaDB's SET STATEMENT ... FOR runs any statement. */
 static bool is_set_statement(struct bytes text)
@@ -121,15 +120,6 @@ static uint64_t wait_left_ms(const struct at_wait *wait, uint64_t max_ms)
 	return left_ms < max_ms ? left_ms : max_ms;
 }
 
-/* Whether row or table locks would outlast a rollback of the statement. DDL counts as a
- * write. InnoDB releases row locks only if the savepoint precedes the transaction's first
- * use of a table. */
-static bool keeps_row_locks(const struct treaty_at *at)
-{
-	return local_is_open(at) && (at->local.wrote || at->outside_has_locks ||
-				     at->server->single_writer);
-}
-
 /* OK only if the keys in at->local.keys have been free. */
 static int await_with_rows(struct at_wait *wait, uint64_t max_ms,
 			   struct agent_conflict *c)
@@ -147,6 +137,18 @@ static int await_with_rows(struct at_wait *wait, uint64_t max_ms,
 	return rc == OK && !wait->granted
 		       ? at_fail_conflict(wait->at, E_CONFLICT, c)
 		       : rc;
+}
+
+/* It outlasts an undo, with which another attempt could deadlock in InnoDB. */
+static int await_without_rows(struct at_wait *wait, struct agent_conflict *c)
+{
+	int rc;
+
+	do
+		rc = at_wait_for_keys(wait, wait_left_ms(wait, UINT64_MAX),
+				      BACKOFF_MS, c);
+	while (rc == OK && !wait->granted);
+	return rc;
 }
 
 /* After a conflict, the transaction must not keep rows that the holder's undo needs. */
@@ -190,14 +192,14 @@ int outside_await_database(struct treaty_at *at)
 		rc = check_database(at, &c);
 	if (rc == OK || !c.holder[0])
 		return rc;
-	if (keeps_row_locks(at))
+	/* An attempt may have left row locks behind; the barrier has none that matter. */
+	if (at_holds_other_locks(at) ||
+	    (local_is_open(at) && at->outside_has_locks && !at->behind_barrier))
 		rc = await_with_rows(&wait, LAST_HOLDING_MS, &c);
 	else
-		do
-			rc = at_wait_for_keys(&wait,
-					      wait_left_ms(&wait, UINT64_MAX),
-					      BACKOFF_MS, &c);
-		while (rc == OK && !wait.granted);
+		rc = await_without_rows(&wait, &c);
+	if (rc == OK)
+		rc = outside_save_check(at);
 	if (rc != OK)
 		return end_conflict(&wait, rc);
 	at_error_clear(at);
@@ -308,6 +310,8 @@ static int write_unknown_rows(struct work w)
 	if (rc != OK && c.holder[0])
 		rc = await_with_rows(&wait, LAST_HOLDING_MS, &c);
 	if (rc == OK)
+		rc = outside_save_check(at);
+	if (rc == OK)
 		return keep_attempt(&w);
 	(void)undo_attempt(&w);
 	return end_conflict(&wait, rc);
@@ -368,7 +372,8 @@ static int write_known_rows(const struct work *fresh)
 	struct treaty_at *at = fresh->at;
 	struct at_wait wait = wait_from_now(at);
 	const bool once = selection_runs_once(fresh);
-	const bool last = once || keeps_row_locks(at);
+	const bool last =
+		once || at_holds_other_locks(at) || at_keeps_own_locks(at);
 	bool locks_gaps = false;
 
 	for (uint32_t retries = 0;;) {
@@ -393,9 +398,7 @@ static int write_known_rows(const struct work *fresh)
 		    wait.interrupted)
 			return rc;
 		if (c.holder[0] && !last) {
-			rc = at_wait_for_keys(&wait,
-					      wait_left_ms(&wait, UINT64_MAX),
-					      BACKOFF_MS, &c);
+			rc = await_without_rows(&wait, &c);
 			if (rc == OK)
 				continue;
 		}
@@ -453,6 +456,9 @@ int outside_run(struct treaty_at *at, struct at_run *run,
 		return rc;
 	if (check == OUTSIDE_DATABASE || run->elsewhere)
 		return write_unknown_rows(w);
+	rc = wait_keys_before_locking(&w);
+	if (rc != OK)
+		return rc;
 	return w.st->kind == SQL_SELECT_LOCK ? lock_known_rows(&w)
 					     : write_known_rows(&w);
 }

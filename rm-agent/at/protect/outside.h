@@ -12,6 +12,7 @@
  *  - The rows that a write or locking read has missed get the check of read/wait_keys.h.
  *  - If the engine cannot image a write, any row may be affected. The write then waits
  *    for every holder of a global lock in the database, before and after it runs.
+ *  - A write that has waited for a rollback fails; see session/outside_save.h.
  *  - A wait with row or table locks is short, and ends at once if the holder rolls back.
  *  - libtreaty and a proxy that is not strict are lenient (treaty_at.is_lenient). They wrap and
  *    refuse no statement that the parser does not know; it waits for those holders once, and runs.

@@ -110,6 +110,11 @@ static uint64_t patience_ms(const struct treaty_at *at)
 	bool holds = l->wrote || (l->images && l->record.n_items > 0) ||
 		     at->server->keeps_row_locks;
 
+	if (at->is_guarded && !at->server->single_writer)
+		return (at_holds_other_locks(at) || at_keeps_own_locks(at)) &&
+				       ms > LAST_HOLDING_MS
+			       ? LAST_HOLDING_MS
+			       : ms;
 	if (local_is_open(at) && holds && ms > EXPLICIT_WAIT_MS)
 		ms = EXPLICIT_WAIT_MS;
 	return ms;
@@ -131,14 +136,32 @@ static int give_up(struct work *w, int rc, const struct agent_conflict *c)
 	return at_fail_conflict(w->at, rc, c);
 }
 
+/* After a wait: the holder is rolling back, and may need a row that InnoDB keeps locked. */
+static bool may_block_undo(const struct at_wait *wait)
+{
+	struct treaty_at *at = wait->at;
+	const struct local *l = &at->local;
+
+	return !wait->granted && at->is_guarded && at_keeps_own_locks(at) &&
+	       !kept_locks_only_block(at, at->nobody, l->keys, l->n_keys,
+				      l->n_shared);
+}
+
 /* OK: try again. */
 static int wait_outside(struct work *w, struct at_wait *wait, uint64_t until_ms,
 			struct agent_conflict *c)
 {
-	uint64_t now = clock_ms();
-	int rc = at_wait_for_keys(wait, now < until_ms ? until_ms - now : 0, 10,
-				  c);
+	int rc;
 
+	/* A guarded statement outlasts an undo, with which another attempt could deadlock. */
+	do {
+		const uint64_t now = clock_ms();
+
+		rc = at_wait_for_keys(wait, now < until_ms ? until_ms - now : 0,
+				      10, c);
+		if (rc == OK && may_block_undo(wait))
+			rc = E_CONFLICT;
+	} while (rc == OK && w->at->is_guarded && !wait->granted);
 	if (wait->interrupted)
 		local_fail_on_server(w->at);
 	else if (rc != OK && rc != E_STATE && c->holder[0])

@@ -4,6 +4,7 @@
 #include "rm-agent/at/read/effects.h"
 #include "rm-agent/at/read/lock_rows.h"
 #include "rm-agent/at/read/named_rows.h"
+#include "rm-agent/at/session/behind_barrier.h"
 #include "rm-agent/at/session/home.h"
 #include "rm-agent/at/session/wait.h"
 #include "rm-agent/at/text/glance.h"
@@ -13,6 +14,7 @@
 #define BUSY_TABLE_MS 10000
 /* With work.holding_ms: a wide scan that gave its rows back would meet new holders. */
 #define WIDE_HOLDING_MS 1000
+#define BACKOFF_MS      10
 
 int treaty_at_wait_keys(struct treaty_at *at, bool on)
 {
@@ -102,9 +104,23 @@ void wait_keys_note(struct treaty_at *at, enum backend_note note)
 	const bool has_ended = note == NOTE_TRANSACTION_ENDED;
 
 	state->has_row_locks &= !has_ended;
+	state->had_row_locks &= !has_ended;
 	if (note == NOTE_BEGINNING || note == NOTE_COMMITTING ||
 	    (has_ended && !state->opt_out_is_new))
 		state->opted_out = 0;
+}
+
+static bool may_lock_rows(const struct treaty_at *at,
+			  const struct sql_script *script)
+{
+	const struct sql_statement *st = script->statements;
+
+	if (!at->is_guarded)
+		return st->verdict == SQL_PROTECT &&
+		       !behind_barrier_is_own_sql(at, script->text);
+	/* The text of an EXECUTE comes here too. */
+	return st->verdict != SQL_PASS && st->kind != SQL_TXN &&
+	       !(st->kind == SQL_CALL && st->n_calls == 0);
 }
 
 int wait_keys_admit(struct treaty_at *at, const struct sql_script *script)
@@ -115,14 +131,14 @@ int wait_keys_admit(struct treaty_at *at, const struct sql_script *script)
 	const struct sql_statement *first = script->statements;
 	int rc = OK;
 
+	state->had_row_locks = state->has_row_locks;
+	state->has_row_locks |= local_is_open(at) && may_lock_rows(at, script);
 	if (!at->wait_keys)
 		return OK;
 	if (first->kind != SQL_SESSION)
 		state->opt_out_is_new = false;
 	else if (tx && local_is_open(at))
 		note_opt_out(at, tx, sql_text(script, first->span));
-	state->has_row_locks |=
-		local_is_open(at) && first->verdict == SQL_PROTECT;
 	at->names_keys = false;
 	for (size_t i = 0;
 	     rc == OK && !at->names_keys && i < script->n_statements; i++) {
@@ -227,6 +243,43 @@ static int await_keys(struct at_wait *wait, struct key_wait *k,
 			return rc != OK ? rc : at_fail_conflict(at, E_AGAIN, c);
 	}
 	return OK;
+}
+
+int wait_keys_before_locking(const struct work *w)
+{
+	struct treaty_at *at = w->at;
+	struct at_wait wait = { .at = at,
+				.tx = w->tx,
+				.reads = !work_writes(w),
+				.began_ms = clock_ms() };
+	struct key_wait k = { .may_wait = true };
+	struct statement_check check = { .is_before_run = true };
+	struct agent_conflict c = { 0 };
+	int rc;
+
+	if (!at->is_guarded || !at->wait_keys || !local_is_open(at) ||
+	    !at->server->keeps_row_locks || at_holds_other_locks(at) ||
+	    lock_rows_nowait(w->st) || lock_rows_skips(w->st) ||
+	    (work_writes(w) && !at_keeps_own_locks(at)))
+		return OK;
+	/* The statement's own run reports whatever is wrong with it. */
+	if (at->backend->collect_reads(w, 0, &check) != OK ||
+	    at->local.n_keys == 0) {
+		at_error_clear(at);
+		return OK;
+	}
+	rc = check_kept_keys(&wait, 0, &c);
+	if (rc == OK || rc == E_LIMIT)
+		return OK;
+	if (!c.holder[0])
+		return at_fail_conflict(at, rc, &c);
+	do
+		rc = at_wait_for_keys(&wait, wait_left_ms(&wait, &k),
+				      BACKOFF_MS, &c);
+	while (rc == OK && !wait.granted);
+	if (rc != OK && !wait.interrupted && at->error.holder[0])
+		local_fail(at);
+	return rc;
 }
 
 /* `had_begun`: the global transaction is older than that time. */
@@ -442,6 +495,9 @@ int wait_keys_read(struct work *w, int (*run)(struct work *w))
 	bool may_be_coarse = w->st->kind == SQL_READ;
 	int rc = home_enter(at, w->tx);
 
+	/* PostgreSQL has locked no row that the statement has missed. */
+	if (at->is_guarded && at->dialect == DIALECT_POSTGRES)
+		k.has_row_locks = local_is_open(at) && state->had_row_locks;
 	for (size_t i = 0; w->run->elsewhere && i < w->st->n_reads; i++)
 		if (w->st->reads[i].schema.text.len == 0)
 			return at_fail_elsewhere(at,

@@ -38,6 +38,7 @@ struct statement_check {
 	bool has_scan, is_wide, is_hidden; /* as in mysql/scans.h */
 	/* A write has failed for a duplicate or a foreign key, and neither it nor the error tells the value. */
 	bool is_unnamed;
+	bool is_before_run; /* set by wait_keys_before_locking() */
 	bool may_be_coarse; /* set by the caller, at a plain read's first run */
 	/* A bit for each slot of read_waits.busy_until_ms whose table has got a coarse scan. */
 	uint32_t coarse_slots;
@@ -53,6 +54,10 @@ void wait_keys_note(struct treaty_at *at, enum backend_note note);
 /* Notes a text that is about to run, and sets at->names_keys. It may read the catalog. */
 MUST_CHECK int wait_keys_admit(struct treaty_at *at,
 			       const struct sql_script *script);
+/* InnoDB may keep the row locks of a statement that is taken back, which would block their holder.
+ * So a guarded transaction's first write or locking read waits for its rows before it runs. This
+ * replaces no check. After a conflict the local transaction has failed. */
+MUST_CHECK int wait_keys_before_locking(const struct work *w);
 /* False if a second run of the read could change something, or be noticed. */
 bool wait_keys_may_repeat(const struct work *w);
 /* Runs a read of tables by `run`, which must hold the result back; perhaps several times. */

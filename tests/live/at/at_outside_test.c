@@ -196,13 +196,18 @@ static void test_an_outside_write_ends_as_in_one_database(void **state)
 		for (size_t i = 0; i < ARRAY_LEN(scenes); i++) {
 			const pthread_t holder =
 				hold_for_a_while(scenes[i].change);
+			const char *write = kind == MY && scenes[i].on_mysql
+						    ? scenes[i].on_mysql
+						    : scenes[i].write;
 			struct treaty_tx *outside;
 
 			assert_int_equal(treaty_outside(handle, &outside),
 					 TREATY_OK);
-			must_run(&app, kind == MY && scenes[i].on_mysql
-					       ? scenes[i].on_mysql
-					       : scenes[i].write);
+			/* Treaty repeats only the wait for a duplicate. */
+			if (!strstr(write, "VALUES"))
+				assert_int_equal(run(&app, write),
+						 TREATY_E_CONFLICT);
+			must_run(&app, write);
 			assert_int_equal(treaty_release(outside), TREATY_OK);
 			assert_int_equal(pthread_join(holder, NULL), 0);
 			assert_int_equal(
@@ -238,6 +243,48 @@ static void test_a_locking_read_waits_and_a_plain_one_does_not(void **state)
 						   : READ " FOR UPDATE"),
 				100);
 			assert_int_equal(pthread_join(holder, NULL), 0);
+		}
+		close_database();
+	}
+}
+
+static void *commit_after_a_second_branch(void *tx)
+{
+	clock_sleep_ms(5 * HOLDING_MS);
+	if (treaty_bind(tx) == TREATY_OK &&
+	    run(&other, "UPDATE pen SET n = 2000 WHERE id = 1") == TREATY_OK)
+		(void)treaty_commit(tx);
+	(void)treaty_release(tx);
+	return NULL;
+}
+
+static void test_a_first_lock_outwaits_a_slow_holder(void **state)
+{
+	static const char *const texts[] = {
+		READ " FOR UPDATE", "UPDATE pen SET n = n + 1 WHERE id = 1"
+	};
+
+	(void)state;
+	for (kind = PG; kind < LITE; kind++) {
+		open_database();
+		for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
+			struct treaty_tx *outside;
+			pthread_t holder;
+
+			assert_int_equal(
+				pthread_create(&holder, NULL,
+					       commit_after_a_second_branch,
+					       hold(CREDIT)),
+				0);
+			assert_int_equal(treaty_outside(handle, &outside),
+					 TREATY_OK);
+			must_run(&app, "BEGIN");
+			assert_int_equal(read_number(&app, READ), 1000);
+			must_run(&app, texts[i]);
+			must_run(&app, "COMMIT");
+			assert_int_equal(treaty_release(outside), TREATY_OK);
+			assert_int_equal(pthread_join(holder, NULL), 0);
+			assert_int_equal(sql_number(eye, READ), 2000 + i);
 		}
 		close_database();
 	}
@@ -411,6 +458,7 @@ int main(void)
 		cmocka_unit_test(test_an_outside_write_ends_as_in_one_database),
 		cmocka_unit_test(
 			test_a_locking_read_waits_and_a_plain_one_does_not),
+		cmocka_unit_test(test_a_first_lock_outwaits_a_slow_holder),
 		cmocka_unit_test(
 			test_a_try_and_a_cancel_read_a_row_of_their_own_transaction),
 		cmocka_unit_test(test_a_swallowed_conflict_repeats_the_call),

@@ -597,6 +597,8 @@ static int64_t top_up_beside_a_rollback(struct treaty *t, enum kind kind,
 	assert_ptr_equal(treaty_unbind(strict), held);
 	must(treaty_outside(t, &outside));
 	must(pthread_create(&thread, NULL, roll_back_soon, held));
+	assert_false(run(&c, call, "UPDATE wallet SET balance = balance + 5"));
+	assert_int_equal(treaty_at_error(c.at)->code, TREATY_E_CONFLICT);
 	passes(&c, call, "UPDATE wallet SET balance = balance + 5");
 	must(treaty_release(outside));
 	must(pthread_join(thread, &ended));

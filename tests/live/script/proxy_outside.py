@@ -10,7 +10,7 @@ import sys
 import time
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor, wait
-from itertools import product
+from itertools import cycle, product
 from typing import NamedTuple
 
 import mysql_wire
@@ -179,7 +179,76 @@ def a_write_or_a_locking_read_ends_as_in_one_database(site: Site) -> None:
 
             answer = start_waiting(work, what)
             w.finish(xid, decision)
-            check_equal(what, (answer.result(), site.dump()), wanted)
+            got = answer.result()
+            if decision == "rollback" and not is_explicit and (change != LEND or "amount = 9" in sql):
+                check_equal(what, got.sqlstate, None if sql.startswith("SELECT") else CONFLICT)
+                got = work() if got.sqlstate else got
+            check_equal(what, (got, site.dump()), wanted)
+
+
+def a_save_of_an_undone_value_is_a_conflict(site: Site) -> None:
+    save = "UPDATE account SET balance = 1000, state = 'saved' WHERE id = 1"
+    for (mode, session), before in product(site.sessions(), ([READ], [READ, "BEGIN"], ["BEGIN", READ])):
+        for decision, sqlstate, wanted in ("rollback", CONFLICT, "100"), ("commit", None, "1000"):
+            what = f"{mode}, {before}, {decision}"
+            site.reset()
+            xid = site.hold(CREDIT)
+            site.holder.run(CLOSE)  # treatyd times the commit of such a row like an undo
+            session.run(*before)
+            answer = start_waiting(lambda session=session: session.send(save), what)
+            w.finish(xid, decision)
+            check_equal(what, answer.result().sqlstate, sqlstate)
+            session.run("ROLLBACK" if sqlstate else "COMMIT")
+            check_equal(what, site.direct.send(READ).values, [wanted])
+
+
+def a_write_notices_the_rollback_of_a_second_holder(site: Site) -> None:
+    for (mode, session), undone in product(site.sessions(), (0, 1)):
+        site.reset()
+        xids = [site.hold(CREDIT), site.hold("UPDATE account SET balance = 7 WHERE id = 2")]
+        answer = start_waiting(lambda s=session: s.send("UPDATE account SET state = 'x' WHERE id IN (1, 2)"), mode)
+        w.finish(xids[undone], "rollback")
+        w.finish(xids[1 - undone], "commit")
+        check_equal(f"{mode}, {undone=}", answer.result().sqlstate, CONFLICT)
+
+
+def a_first_statement_outwaits_a_slow_holder_and_does_not_block_it(site: Site) -> None:
+    locking, write = READ + " FOR UPDATE", "UPDATE account SET balance = balance + 0 WHERE id = 1"
+    by_request = "SELECT amount FROM loan WHERE request = 'a' FOR UPDATE"
+    other = "SELECT balance FROM account WHERE id = 2"
+    ways: list[tuple[list[str] | None, str]] = [  # None: behind a barrier
+        (["BEGIN"], locking),
+        (["BEGIN", other, "SAVEPOINT s"], locking),
+        (["BEGIN", other], by_request),
+        (["BEGIN", other], write),
+        *((None, sql) for sql in (READ, locking, write, "INSERT INTO loan VALUES (7, 's', 1)")),
+    ]
+    for (before, sql), (mode, session) in zip(ways, cycle(site.sessions()), strict=False):
+        what, inserts = f"{mode}, {before}: {sql}", sql.startswith("INSERT")
+        site.reset()
+        xid = site.hold(CREDIT)
+        site.holder.run(LEND, "UPDATE loan SET amount = 6 WHERE id = 1")
+        if before is None:
+            session.enter_barrier("saga-1", "action")
+        session.run(*before or [])
+        answer = start_waiting(lambda session=session, sql=sql: session.send(sql), what)
+        check(f"{what}: it still waits", not wait([answer], 1.3).done)
+        if not inserts:
+            site.holder.run("UPDATE loan SET amount = 8 WHERE id = 1", *[CLOSE] * (sql != READ))
+        w.finish(xid, "rollback" if inserts else "commit")
+        check_equal(what, answer.result().sqlstate, None)
+        session.run("COMMIT")
+
+
+def a_transaction_with_other_locks_waits_briefly(site: Site) -> None:
+    for mode, session in site.sessions():
+        site.reset()
+        xid = site.hold(CREDIT)
+        session.run("BEGIN", "UPDATE account SET balance = 5 WHERE id = 2")
+        answer = pool.submit(session.send, READ + " FOR UPDATE")
+        check_equal(mode, answer.result(30).sqlstate, CONFLICT)
+        session.run("ROLLBACK")
+        w.finish(xid, "rollback")
 
 
 def parameters_and_unbound_code_wait_too(site: Site) -> None:
@@ -193,7 +262,7 @@ def parameters_and_unbound_code_wait_too(site: Site) -> None:
         answer = start_waiting(lambda s=session, sql=sql, v=wanted: s.send(sql, v), sql)
         w.finish(xid, "rollback")
         got = answer.result()
-        check(sql, got.sqlstate is None and (got.count == 1 or got.values == [wanted]), got)
+        check(sql, got.sqlstate == CONFLICT if session is lax_session else got.values == [wanted], got)
 
 
 def plain_reads_and_other_rows_do_not_wait(site: Site) -> None:
@@ -308,7 +377,9 @@ def a_proxy_that_is_not_strict_refuses_no_migration(site: Site) -> None:
         xid = site.hold("DELETE FROM note")
         answer = start_waiting(lambda first=first: session.send(first), first)
         w.finish(xid, "rollback")
-        check_equal(first, answer.result().sqlstate, None)
+        may_save = "CALL" in first or "DELETE" in first
+        check_equal(first, answer.result().sqlstate, CONFLICT if may_save else None)
+        session.run(*[first] * may_save)
         session.run(*rest)
         check_equal(f"{first}: no row is left", site.direct.send("SELECT n FROM note").values, [])
     xid = site.hold(CREDIT)
@@ -324,9 +395,9 @@ def a_backfill_misses_no_row_beside_rollbacks(site: Site) -> None:
 
     def backfill() -> None:
         for first in range(1, 401, 20):
-            session.run(
-                f"UPDATE account SET state = 'new' WHERE id BETWEEN {first} AND {first + 19} AND state = 'open'"
-            )
+            sql = f"UPDATE account SET state = 'new' WHERE id BETWEEN {first} AND {first + 19} AND state = 'open'"
+            while sqlstate := session.send(sql).sqlstate:
+                check_equal(sql, sqlstate, CONFLICT)
             time.sleep(0.02)
 
     done, row = pool.submit(backfill), 0
@@ -343,6 +414,10 @@ strict, lax = (w.proxy("--lock-wait=60s", "--retry-for=60s", f"--strict={value}"
 sites = [Site(kind) for kind in w.kinds]
 CASES = [
     a_write_or_a_locking_read_ends_as_in_one_database,
+    a_save_of_an_undone_value_is_a_conflict,
+    a_write_notices_the_rollback_of_a_second_holder,
+    a_first_statement_outwaits_a_slow_holder_and_does_not_block_it,
+    a_transaction_with_other_locks_waits_briefly,
     parameters_and_unbound_code_wait_too,
     plain_reads_and_other_rows_do_not_wait,
     a_duplicate_of_the_own_local_transaction_is_no_conflict,

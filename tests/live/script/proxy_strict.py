@@ -206,13 +206,14 @@ def lock_waits() -> int:
 
 def outside_writes_wait(kind: str) -> None:
     for text in (TOP_UP, f"BEGIN; {TOP_UP} COMMIT;", "CALL top_up();"):
-        for decision, expected in (("rollback", 150), ("commit", 120)):
+        for decision, expected in (("rollback", 100), ("commit", 120)):
             reset(kind)
             xid = holding(kind, DEBIT)
             client = Client(strict.dsn[kind]).send(OUTSIDE + text)
             until(text + " waits", lock_waits)
             w.finish(xid, decision)
-            client.run("").close()
+            said = client.close()
+            check(f"{text} conflicts only after a rollback", ("40001" in said) == (decision == "rollback"), said)
             balance_is(kind, expected, f"{text} after a {decision}")
 
 
@@ -237,7 +238,8 @@ def table_locks_shorten_the_wait() -> None:
     said = migration.send(new_key).close()
     check("a migration gives way to the undo", "40001" in said, said)
     until("the rollback ends", lambda: w.tc.status(xid) == "Rollbacked")
-    patient.run("COMMIT;").close()
+    said = patient.close()
+    check("the patient write has met a rollback", "40001" in said, said)
     balance_is(kind, 100, "the undo is not blocked")
 
 
@@ -271,7 +273,7 @@ def unsupported_locking_reads_wait(kind: str) -> None:
 def locking_subqueries_wait(kind: str) -> None:
     read = "SELECT balance FROM account WHERE id = 1 FOR UPDATE"
     for text in (f"UPDATE card SET n = ({read});", f"BEGIN; INSERT INTO card VALUES (2, 2, ({read})); COMMIT;"):
-        for decision, expected in (("rollback", "100"), ("commit", "70")):
+        for decision, expected in (("rollback", "0"), ("commit", "70")):
             reset(kind)
             xid = holding(kind, DEBIT)
             client = Client(strict.dsn[kind]).send(OUTSIDE + text)
@@ -279,7 +281,8 @@ def locking_subqueries_wait(kind: str) -> None:
             w.finish(xid, decision)
             said = client.close()
             got = w.sql(w.dsn[kind], "SELECT max(n) FROM card")
-            check(f"{text} copies the balance after a {decision}", got == expected, got + said)
+            check(f"{text} conflicts only after a rollback", ("40001" in said) == (decision == "rollback"), said)
+            check(f"{text} stores {expected} after a {decision}", got == expected, got + said)
 
 
 def hibernates_id_counter_is_a_sequence() -> None:
@@ -353,7 +356,7 @@ def an_uncovered_table_waits(kind: str) -> None:
             "BEGIN DROP TEMPORARY TABLE account; RETURN 1; END//",
         }[kind],
     )
-    for text, expected in ((TOP_UP, 150), ("SELECT balance FROM account WHERE id = 1 FOR UPDATE;", 100)):
+    for text in TOP_UP, "SELECT balance FROM account WHERE id = 1 FOR UPDATE;":
         reset(kind)
         client = Client(strict.dsn[kind]).send(OUTSIDE)
         client.run("CREATE TEMPORARY TABLE account (id int PRIMARY KEY, balance int);")
@@ -363,7 +366,7 @@ def an_uncovered_table_waits(kind: str) -> None:
         until(text + " waits", lock_waits)
         w.finish(xid, "rollback")
         client.close()
-        balance_is(kind, expected, "the uncovered row is restored")
+        balance_is(kind, 100, "the uncovered row is restored")
 
 
 def a_locking_read_starts_no_snapshot() -> None:

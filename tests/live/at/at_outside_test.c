@@ -28,6 +28,7 @@ enum kind { PG, MY, LITE, KINDS };
 
 #define LONG_MS    60000
 #define HOLDING_MS 300
+#define SLOW_MS    1500 /* beyond a wait with row locks */
 #define CREDIT     "UPDATE pen SET n = 1000 WHERE id = 1"
 #define READ       "SELECT n FROM pen WHERE id = 1"
 
@@ -250,7 +251,7 @@ static void test_a_locking_read_waits_and_a_plain_one_does_not(void **state)
 
 static void *commit_after_a_second_branch(void *tx)
 {
-	clock_sleep_ms(5 * HOLDING_MS);
+	clock_sleep_ms(SLOW_MS);
 	if (treaty_bind(tx) == TREATY_OK &&
 	    run(&other, "UPDATE pen SET n = 2000 WHERE id = 1") == TREATY_OK)
 		(void)treaty_commit(tx);

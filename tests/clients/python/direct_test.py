@@ -496,7 +496,8 @@ class Django(Case):
             mock.patch.dict("treaty._direct.session._targets", clear=True),
         ):
             self.assertGreater(len(statements()), 2)
-            self.assertEqual(statements(), ["BEGIN; SET LOCAL treaty.strict = off", "COMMIT"])
+            begin = "BEGIN; SET LOCAL treaty.strict = off; SELECT 1 WHERE treaty_at.enter_outside(E'', False)"
+            self.assertEqual(statements(), [begin, "COMMIT"])
 
     def test_an_earlier_receiver_of_connection_created_can_run_statements(self) -> None:
         def configure(connection: Any, **signal: Any) -> None:
@@ -707,9 +708,13 @@ class Psycopg(Case):
     def test_a_role_that_is_not_strict_is_asked_once(self) -> None:
         with treaty.psycopg.Connection.connect(ENV["POSTGRESQL_ADMIN_URL"], autocommit=True) as db, treaty.outside():
             db.execute(self.put("a"))
-            with mock.patch.object(db._treaty.link, "_query", side_effect=AssertionError):
+            link = db._treaty.link
+            with mock.patch.object(link, "_query", wraps=link._query) as query:
                 db.execute(self.put("b"))
                 contextvars.Context().run(db.execute, self.put("c"))
+        # put() writes, so it waits for undecided rows. That is all that the hook adds.
+        guarded = ["BEGIN; SELECT 1 WHERE treaty_at.enter_outside(E'', False)", "COMMIT"]
+        self.assertEqual([call.args[0] for call in query.mock_calls], guarded * 2)
         self.assertEqual(self.items(), set("abc"))
 
     def test_an_engine_on_hooked_connections_registers_once(self) -> None:

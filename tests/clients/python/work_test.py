@@ -584,12 +584,14 @@ class Outcomes(Case):
     def test_a_hung_rollback_is_reported_and_not_retried(self):
         def work():
             xids.append(treaty.current_xid())
-            self.add(-30)
-            direct(f"UPDATE items SET n = n + 50 WHERE id = '{self.prefix}'")
+            with wallets.begin() as db:
+                db.exec_driver_sql(f"UPDATE {table} SET n = n - 30")
+            direct(f"UPDATE {table} SET n = n + 50")
             raise treaty.Conflict("locked")
 
-        xids = []
-        self.open_wallet()
+        # The row stays undecided, which would make a conflict of other tests' duplicate keys in its table.
+        xids, table = [], "hung_" + self.prefix
+        direct(f"CREATE TABLE {table} (id int PRIMARY KEY, n int); INSERT INTO {table} VALUES (1, 100)")
         with (
             mock.patch("treaty._client.ROLLBACK_WAIT", 60),
             self.assertLogs("treaty"),
@@ -599,16 +601,18 @@ class Outcomes(Case):
         self.assertTrue(treaty.rollback_hung(caught.exception))
         self.assertEqual([api("transactions/" + xid)["hung"] for xid in xids], [True])
 
-    def test_a_top_up_waits_for_the_rollback(self):
+    def test_a_top_up_waits_for_the_rollback_and_gets_a_conflict(self):
         self.open_wallet()
-        top_up = threading.Thread(target=treaty.outside()(self.add), args=(50,))
-        with self.assertRaises(Failure), treaty.transaction("test") as tx:
+        top_up = treaty.outside()(partial(self.add, 50))
+        with ThreadPoolExecutor(1) as pool, self.assertRaises(Failure), treaty.transaction("test") as tx:
             self.add(-30)
-            top_up.start()
-            top_up.join(0.3)
+            waiter = pool.submit(contextvars.Context().run, top_up)
+            self.assertRaises(TimeoutError, waiter.result, 0.3)
             raise Failure
-        top_up.join()
-        self.assertEqual((outcome(tx.xid), tx.hung, self.rows()), ("Rollbacked", False, {"": 150}))
+        self.assertTrue(treaty.is_conflict(waiter.exception()))
+        self.assertEqual((outcome(tx.xid), tx.hung, self.rows()), ("Rollbacked", False, {"": 100}))
+        top_up()
+        self.assertEqual(self.rows(), {"": 150})
 
     def test_retry_repeats_the_whole_block_after_a_conflict(self):
         def work():

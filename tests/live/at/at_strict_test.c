@@ -427,7 +427,7 @@ static void put_header(void *message, const char *name, const char *value)
 {
 	struct headers *h = message;
 
-	assert_true(h->n < ARRAY_LEN(h->names));
+	REQUIRE(h->n < ARRAY_LEN(h->names));
 	live_print(h->names[h->n], sizeof *h->names, "%s", name);
 	live_print(h->values[h->n++], sizeof *h->values, "%s", value);
 }

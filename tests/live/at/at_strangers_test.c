@@ -291,8 +291,8 @@ static bool is_promised(const struct pair *p)
 		return !strstr(first, "child") && !strstr(second, "child");
 	if (p->key[0] == p->key[1] && strstr(first, "child"))
 		return false; /* one row */
-	/* One row too, by the cascade. libtreaty then waits for the missing key. */
-	if (w.mysql && p->way == LIBRARY && p->key[0] == p->key[1] &&
+	/* One row too, by the cascade. A global transaction then waits for the missing key. */
+	if (w.mysql && p->way < OUTSIDE && p->key[0] == p->key[1] &&
 	    strstr(first, "DELETE FROM @") && strstr(second, "child"))
 		return false;
 	/* The manual's limits: REPLACE is refused here, and a cascade locks its children's gaps. */

@@ -293,7 +293,9 @@ def a_wait_for_a_stuck_check_ends_at_a_cancel_or_by_itself():
         while not job.done():
             if sessions(f"id = {client.id} AND state = 'User sleep'"):
                 admin.run(f"KILL QUERY {client.id}")
-                break
+                # The server drops a KILL that arrives between two of the wait's sleeps.
+                with suppress(TimeoutError):
+                    job.result(0.2)
             time.sleep(0.01)
         return job.result().error == INTERRUPTED
 

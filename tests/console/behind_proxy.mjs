@@ -197,7 +197,7 @@ async function typeMoney() {
 
 /* Under capture, a job outside Treaty waits in the database. Then the only agent stops. */
 async function seeWaitersUnderCapture(pages) {
-	await run(cli, ['at', 'install', direct.href]);
+	await run(cli, ['at', 'install', direct.href, '--data-columns=accounts.version']);
 	const repairs = new Repairs(world, web, sql.bind(null, direct, 'SET treaty.bypass = on'), sql.bind(null, proxied));
 	await repairs.keepOnPhone(pages.get('en'), 'capture');
 	await repairs.deletedRow(pages.get('en'));

@@ -47,7 +47,7 @@ func (b *Barrier[T]) hasResults(ctx context.Context) (bool, error) {
 		b.results.ready.Store(true)
 	case mayCreate:
 		b.results.createAt.Store(time.Now().Add(time.Minute).Unix())
-		logf(b.ErrorLog, "treaty: the barrier cannot use the table %s (%v), so a repeated call loses its result; "+
+		logf(b.ErrorLog, "treaty: the barrier cannot use the table %s (%v), so a call that returns a result fails; "+
 			"create the table, and grant SELECT, INSERT and DELETE on it", statements.table, cause)
 	}
 	return state == "ready", nil

@@ -100,8 +100,12 @@ func (b *Barrier[T]) Handler(p Participant[T]) http.Handler {
 			if err != nil || verdict != verdictRun {
 				return err
 			}
-			if !hasResults || response == nil || string(response) == "{}" {
+			if response == nil || string(response) == "{}" {
 				return tx.confirmIntact(ctx, call)
+			}
+			if !hasResults {
+				return diagnose("Internal", "the barrier cannot store the result; create the table %s, "+
+					"and grant SELECT, INSERT and DELETE on it", tx.sql.results.table)
 			}
 			return tx.confirmAndStore(ctx, call, func(ctx context.Context, tx local[T]) error {
 				return tx.storeResult(ctx, call, response)

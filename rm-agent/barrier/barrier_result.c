@@ -1,16 +1,12 @@
 #include "rm-agent/barrier/barrier_result.h"
 
 #include "base/log.h"
-#include "base/os/clock.h"
 #include "base/utf8.h"
 #include "rm-agent/agent.h"
 #include "rm-agent/barrier/barrier_sql.h"
 
 #include <stdarg.h>
-#include <stdatomic.h>
 #include <stdio.h>
-
-#define WARNING_INTERVAL_MS 60000
 
 #define KEY "gid, branch_id, op, barrier_id"
 #define TABLE(name, text, time)                                                \
@@ -137,25 +133,14 @@ static int read_state(struct result_table *t, enum table_state *state)
 	return OK;
 }
 
-/* Ends a store or a load, with the error or the warning that is due. */
+/* Ends a store or a load, and sets the message of its error. */
 static int finish_access(struct result_table *t, const struct treaty_barrier *b,
-			 enum table_state state, int rc)
+			 int rc)
 {
-	static _Atomic uint64_t warned_in = UINT64_MAX;
-	const uint64_t interval = clock_ms() / WARNING_INTERVAL_MS;
-
 	if (rc != OK)
 		rc = agent_fail(
 			rc, "barrier in %s, the result of %s, branch %s: %s",
 			t->name, b->gid, b->branch_id, error_text(t, rc));
-	else if (state != TABLE_READY &&
-		 atomic_exchange(&warned_in, interval) != interval)
-		LOG_WARN(
-			"a repeated call loses its result",
-			LOG_S("xid", b->gid), LOG_S("branch", b->branch_id),
-			LOG_S("table", t->name),
-			LOG_S("action",
-			      "create the table, and grant SELECT, INSERT and DELETE on it"));
 	arena_fini(&t->arena);
 	return rc;
 }
@@ -221,8 +206,15 @@ int barrier_result_store(struct db *db, const struct treaty_barrier *b,
 	rc = buf_error(&ascii);
 	if (rc == OK)
 		rc = read_state(&t, &state);
-	if (state != TABLE_READY)
-		return finish_access(&t, b, state, rc);
+	if (rc != OK)
+		return finish_access(&t, b, rc);
+	if (state != TABLE_READY) {
+		arena_fini(&t.arena);
+		return agent_fail(
+			E_STATE,
+			"the barrier cannot store the result of %s, branch %s; create the table %s, and grant SELECT, INSERT and DELETE on it",
+			b->gid, b->branch_id, t.name);
+	}
 
 	t.params[4] = (struct value){ VALUE_TEXT, buf_bytes(&ascii) };
 	rc = insert_result(&t);
@@ -233,7 +225,7 @@ int barrier_result_store(struct db *db, const struct treaty_barrier *b,
 		if (rc == OK)
 			rc = insert_result(&t);
 	}
-	return finish_access(&t, b, state, rc);
+	return finish_access(&t, b, rc);
 }
 
 int barrier_result_load(struct db *db, const struct treaty_barrier *b,
@@ -261,7 +253,7 @@ int barrier_result_load(struct db *db, const struct treaty_barrier *b,
 	}
 	if (rc == OK)
 		*json = found;
-	return finish_access(&t, b, state, rc);
+	return finish_access(&t, b, rc);
 }
 
 const char *treaty_barrier_result_ddl(int database)

@@ -2,8 +2,8 @@
 #define RM_AGENT_BARRIER_BARRIER_RESULT_H
 
 /*
- * The table of a barrier's results. The barrier works without it, so a table
- * that is missing or not granted causes a warning and no error.
+ * The table of a barrier's results. Operations without a result need no such
+ * table, so if it is missing or not granted, only a store fails.
  *
  * Contracts and codes are those of <treaty/barrier.h>. The caller checks the
  * arguments. `table` names the barrier table; NULL is "barrier".

@@ -53,7 +53,12 @@ class Soak:
         self.admins = {kind: make_engine(dsn, isolation_level="AUTOCOMMIT") for kind, dsn in w.dsn.items()}
         for kind, engine in self.admins.items():
             barrier = treaty.sqlalchemy.Barrier(engine)
-            for statement in *SCHEMA[kind].split(";"), *barrier.ddl(), *treaty.Once(barrier).ddl():
+            for statement in (
+                *SCHEMA[kind].split(";"),
+                *barrier.ddl(),
+                *barrier.result_ddl(),
+                *treaty.Once(barrier).ddl(),
+            ):
                 self.query(kind, statement)
             print(kind, self.value(kind, "SELECT version()"))
             engine.dispose()

@@ -428,7 +428,8 @@ export class Barrier<Connection> {
 				return stored ? { verdict, result: parseJson(stored) as T } : { verdict };
 			}
 			const result = await work(tx.connection);
-			const stores = hasResults && result !== undefined;
+			const stores = Boolean(options.storeResult) && result !== undefined;
+			if (stores && !hasResults) throw this.unstorableResult();
 			await tx.confirmIntact(stores);
 			if (stores) await tx.storeResult(stringifyJson(result));
 			return { verdict, result };
@@ -458,11 +459,17 @@ export class Barrier<Connection> {
 		} else if (mayCreate) {
 			this.#createResultsAt = Date.now() + CREATE_RETRY_MS;
 			warn(
-				`the barrier cannot use the table ${this.#table}_result (${cause}), so a repeated call loses its result; ` +
+				`the barrier cannot use the table ${this.#table}_result (${cause}), so a call that returns a result fails; ` +
 					'create the table, and grant SELECT, INSERT and DELETE on it',
 			);
 		}
 		return state === 'ready';
+	}
+
+	/** @internal The error for a result that `hasResults()` leaves no place for. */
+	unstorableResult(): Error {
+		const remedy = `create the table ${this.#table}_result, and grant SELECT, INSERT and DELETE on it`;
+		return diagnosis(new Error(`the barrier cannot store the result; ${remedy}`));
 	}
 
 	async #resultsState(): Promise<string> {
@@ -472,7 +479,8 @@ export class Barrier<Connection> {
 
 	#runDdl(statements: string[]): Promise<void> {
 		return this.#withSession(async (session) => {
-			for (const statement of statements) await session.query(statement);
+			// PostgreSQL's IF NOT EXISTS fails if another session creates the table or the index at the same time.
+			for (const statement of statements) await session.query(statement).catch(() => session.query(statement));
 		});
 	}
 

@@ -250,7 +250,8 @@ export function participant<Connection, Data = unknown>(
 					});
 				case 'run': {
 					const json = await call(handler);
-					const stores = hasResults && json !== '{}';
+					const stores = json !== '{}';
+					if (stores && !hasResults) throw barrier.unstorableResult();
 					await tx.confirmIntact(stores);
 					if (stores) await tx.storeResult(json);
 					return json;

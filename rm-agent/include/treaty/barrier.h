@@ -123,8 +123,8 @@ TREATY_API int treaty_barrier_require_try_sqlite(
 /*
  * After the verdict RUN and before the commit: store the operation's result, one
  * JSON value, in the table TABLE_result. If that table is missing or not granted,
- * the call stores nothing, logs a warning and succeeds. Codes as
- * treaty_barrier_call_pg().
+ * the call returns TREATY_E_STATE. Further codes as treaty_barrier_call_pg();
+ * after any error, roll back.
  */
 TREATY_API int treaty_barrier_store_pg(struct pg_conn *conn,
 				       const struct treaty_barrier *barrier,

@@ -96,7 +96,7 @@ func TestPurgeDeletesOldResults(t *testing.T) {
 	})
 }
 
-func TestABarrierThatCannotCreateItsResultTableWarns(t *testing.T) {
+func TestAResultThatCannotBeStoredFailsItsCall(t *testing.T) {
 	eachDatabase(t, []string{"postgresql", "mysql", "sqlite"}, func(t *testing.T, database string) {
 		barrier, db := newBarrier(t, database)
 		var warnings strings.Builder
@@ -104,9 +104,13 @@ func TestABarrierThatCannotCreateItsResultTableWarns(t *testing.T) {
 		must(db.Exec("DROP TABLE " + barrier.Table + "_result"))
 		must(db.Exec("CREATE VIEW " + barrier.Table + "_result AS SELECT 1 AS taken"))
 		handler := barrier.Handler(treaty.Participant[*sql.Tx]{Action: answer(1)})
-		same(t, serve(handler, "POST", "a", "action"), "200 1")
-		same(t, serve(handler, "POST", "a", "action"), "200 {}")
-		same(t, strings.Count(warnings.String(), "loses its result"), 1)
+		for range 2 {
+			response := serve(handler, "POST", "a", "action")
+			same(t, response[:3], "500")
+			same(t, strings.Contains(response, "create the table "+barrier.Table+"_result"), true)
+		}
+		same(t, value(db, "SELECT count(*) FROM "+barrier.Table), "0")
+		same(t, strings.Count(warnings.String(), "cannot use the table"), 1)
 	})
 }
 

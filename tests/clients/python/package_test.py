@@ -10,8 +10,10 @@ import ssl
 import subprocess
 import sys
 import tempfile
+import time
 import unittest
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from unittest import mock
 from urllib.parse import urlsplit
@@ -302,6 +304,19 @@ class Barriers(Case):
         with mock.patch.object(treaty.django.Once, "ddl", side_effect=AssertionError("DDL")):
             treaty.django.Once().create_table()
 
+    def test_replicas_can_create_the_tables_at_once(self) -> None:
+        connect = partial(psycopg.connect, ENV["POSTGRESQL_URL"])
+        barrier = treaty.DBAPIBarrier(connect, "postgresql", "b" + self.prefix[:20])
+        waiting = "SELECT 1 FROM pg_locks WHERE pg_backend_pid() = ANY (pg_blocking_pids(pid))"
+        with ThreadPoolExecutor() as pool, connect() as rival:
+            rival.execute(";".join(barrier.ddl()))
+            creating = pool.submit(barrier.create_table)
+            while not creating.done() and not rival.execute(waiting).fetchone():
+                time.sleep(0.01)
+            rival.commit()
+            creating.result()
+            rival.execute(f"DROP TABLE {barrier.table}, {barrier.table}_result")
+
     def test_the_ddl_is_the_documented_one(self):
         with open(ROOT + "/docs/reference/barrier.md") as f:
             blocks = re.findall(r"```sql\n(CREATE.*?)```", f.read(), re.DOTALL)
@@ -363,7 +378,7 @@ class Barriers(Case):
             self.assertEqual(participant.handle("POST", query(new, "duplicate"), b"").status, 400)
             self.assertRaises(ValueError, barrier.purge, 0)
 
-    def test_a_user_without_rights_to_the_result_table_gets_a_warning(self):
+    def test_a_result_fails_its_call_until_the_result_table_is_granted(self):
         user = "u" + self.prefix[:20]
         url = urlsplit(ENV["MYSQL_URL"])
         for owner, role, connect in (
@@ -377,15 +392,16 @@ class Barriers(Case):
             sql = SQL[owner.dialect]
             owner.create_table()
             sql(f"CREATE USER {role}; GRANT SELECT, INSERT ON barrier TO {role}")
-            if owner.dialect == "postgresql":
-                sql(f"GRANT USAGE ON barrier_id_seq TO {role}")
             participant = treaty.Participant(treaty.DBAPIBarrier(connect, owner.dialect))
             participant.on("try")(lambda db, call: 1)
+            participant.on("action")(lambda db, call: None)
             with self.assertLogs("treaty", "WARNING") as logged:
-                self.assertEqual(
-                    [participant.handle("POST", query(user, "try"), b"") for _ in "12"], [(200, b"1"), (200, b"{}")]
-                )
-            self.assertEqual(["loses its result" in line for line in logged.output], [True])
+                for _ in "12":
+                    status, body = participant.handle("POST", query(self.prefix, "try"), b"")
+                    self.assertEqual(status, 500)
+                    self.assertIn(b"create the table barrier_result, and grant", body)
+                    self.assertEqual(participant.handle("POST", query(user, "action"), b""), (200, b"{}"))
+            self.assertEqual(sum("cannot use the table" in line for line in logged.output), 1)
             sql(f"GRANT SELECT, INSERT ON barrier_result TO {role}")
             self.assertEqual(
                 [participant.handle("POST", query(self.prefix, "try"), b"") for _ in "12"], [(200, b"1")] * 2

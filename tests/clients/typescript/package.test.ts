@@ -307,7 +307,17 @@ await test('a step does not commit with a result that JSON loses', async (t) => 
 	}
 });
 
-await test('a barrier replays a result until it is purged, and warns if it cannot store one', async () => {
+await test("replicas can create the barrier's tables at once", async () => {
+	for (let round = 0; round < 10; round++) {
+		const table = `barrier_${randomUUID().slice(0, 8)}`;
+		await Promise.all([1, 2, 3].map(() => Barrier.postgresql(postgresql, { table }).createTable()));
+		const indexes = 'SELECT FROM pg_indexes WHERE indexname LIKE $1';
+		assert.equal((await postgresql.query(indexes, [`${table}%create_time`])).rowCount, 2);
+		await postgresql.query(`DROP TABLE ${table}, ${table}_result`);
+	}
+});
+
+await test('a barrier replays a result until it is purged, and fails if it cannot store one', async () => {
 	const table = `barrier_${randomUUID().slice(0, 8)}`;
 	const barriers: [Barrier<unknown>, (sql: string) => Promise<unknown>, (sql: string) => Promise<unknown>][] = [
 		[
@@ -339,11 +349,8 @@ await test('a barrier replays a result until it is purged, and warns if it canno
 		await execute(`CREATE VIEW ${table}_result AS SELECT 1 AS taken`);
 		await assert.rejects(run('bare', 1));
 		const warning = once(process, 'warning');
-		assert.deepEqual(
-			[await run('bare', 2), await run('bare', 3)],
-			[{ verdict: 'run', result: 2 }, { verdict: 'duplicate' }],
-		);
-		assert.match(String(await warning), /loses its result/);
+		await assert.rejects(run('bare', 2), /cannot store the result; create the table \w+_result/);
+		assert.match(String(await warning), /cannot use the table/);
 	}
 });
 

@@ -90,9 +90,10 @@ static void test_a_result_lives_and_dies_with_its_barrier_row(void **state)
 	}
 }
 
-static void test_the_barrier_works_without_a_result_table(void **state)
+static void test_only_a_store_needs_the_result_table(void **state)
 {
 	struct treaty_barrier b = action_of("a");
+	enum treaty_barrier_verdict verdict;
 	struct cashier c;
 
 	(void)state;
@@ -102,7 +103,19 @@ static void test_the_barrier_works_without_a_result_table(void **state)
 		OKAY(cashier_sql(
 			&c, "CREATE VIEW bare_result AS SELECT 1 AS taken"));
 		OKAY(cashier_create(&c, b.table));
-		store_result(&c, b, "1", true);
+		OKAY(cashier_begin(&c));
+		OKAY(cashier_barrier(&c, &b, &verdict));
+		assert_int_equal(
+			ON(&c, treaty_barrier_store, c.native, &b, "1"),
+			TREATY_E_STATE);
+		assert_non_null(strstr(treaty_last_error(),
+				       "create the table bare_result"));
+		cashier_rollback(&c);
+
+		OKAY(cashier_begin(&c));
+		OKAY(cashier_barrier(&c, &b, &verdict));
+		assert_int_equal(verdict, TREATY_BARRIER_RUN);
+		OKAY(cashier_commit(&c));
 		want_result(&c, b, "none");
 		assert_int_equal(
 			cashier_number(&c, "SELECT count(*) FROM bare"), 1);
@@ -277,7 +290,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(
 			test_a_result_lives_and_dies_with_its_barrier_row),
-		cmocka_unit_test(test_the_barrier_works_without_a_result_table),
+		cmocka_unit_test(test_only_a_store_needs_the_result_table),
 		cmocka_unit_test(
 			test_a_lost_response_leaves_the_ledger_balanced),
 		cmocka_unit_test(

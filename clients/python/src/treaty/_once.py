@@ -86,9 +86,15 @@ class Once:
         await self._create_table(AsyncIO())
 
     async def _create_table(self, io: AsyncIO) -> None:
-        found = await self._execute(io, None, select_table(self._database.dialect, "treaty_calls"))
-        if found.row is None:
+        select = select_table(self._database.dialect, "treaty_calls")
+        if (await self._execute(io, None, select)).row is not None:
+            return
+        try:
             await self._execute(io, None, self.ddl()[0])
+        except Exception:
+            # PostgreSQL's IF NOT EXISTS fails if another session creates the table at the same time.
+            if (await self._execute(io, None, select)).row is None:
+                raise
 
     def purge(self, age: float) -> int:
         """Deletes all calls that are older than `age` seconds, in portions, and returns their number.

@@ -204,10 +204,12 @@ class Participant[DB](Endpoint[DB]):
                 )
             if verdict is Verdict.RUN:
                 output = await self._call(row.op, db, row, body)
-                if has_results and output != b"{}":
+                if output == b"{}":
+                    await barrier._confirm_intact(db, attempt)
+                elif has_results:
                     await barrier._confirm_and_store(db, attempt, lambda db: barrier._store_result(db, row, output))
                 else:
-                    await barrier._confirm_intact(db, attempt)
+                    raise barrier._unstorable_result(row)
             elif row.op in ("try", "action") and "duplicate" in self._handlers:
                 try:
                     output = await self._call("duplicate", db, row, body)

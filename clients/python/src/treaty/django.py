@@ -340,10 +340,20 @@ class Once(_once.Once):
 
     def create_table(self) -> None:
         """Creates the table treaty_calls unless it exists."""
+        select = _barrier.select_table(self._database.dialect, "treaty_calls")
         with outside(), connections[self._using].cursor() as cursor:
-            cursor.execute(_barrier.select_table(self._database.dialect, "treaty_calls"))
-            if cursor.fetchone() is None:
+            cursor.execute(select)
+            if cursor.fetchone() is not None:
+                return
+            try:
                 cursor.execute(self.ddl()[0])
+            except Exception:
+                # PostgreSQL's IF NOT EXISTS fails if another session creates the table at the same time.
+                if connections[self._using].in_atomic_block:
+                    raise
+                cursor.execute(select)
+                if cursor.fetchone() is None:
+                    raise
 
     def __call__[View: Callable[..., Any]](self, function: View) -> View:
         is_async = iscoroutinefunction(function)

@@ -158,8 +158,13 @@ public final class Barrier {
                     + " throw RefusedException to refuse a try or a saga's action, or return null or an object for a success");
         }
         Response response = Response.ok(result == null ? null : json.write(result));
+        boolean stores = !response.json().equals("{}");
+        if (stores && !keepsResults) {
+            throw new UnstorableResultException("the barrier cannot store the result; create the table " + table
+                    + "_result, and grant SELECT, INSERT and DELETE on it");
+        }
         local.confirmIntact(key);
-        if (keepsResults && !response.json().equals("{}")) {
+        if (stores) {
             local.sql(tables -> {
                 tables.storeResult(key, response.json());
                 return null;
@@ -207,7 +212,7 @@ public final class Barrier {
             if (e instanceof DatabaseException) {
                 resultsReady = false; // the table may be gone, so the retry looks again
             }
-            if (e instanceof PartialWorkException) {
+            if (e instanceof PartialWorkException || e instanceof UnstorableResultException) {
                 return Response.error(500, "Internal", e.getMessage());
             } else if (e instanceof FalseResultException) {
                 return Response.error(500, RETURNED_FALSE, e.getMessage());
@@ -245,7 +250,7 @@ public final class Barrier {
         if (!ready && due) {
             createResultsAt = Instant.now().plusSeconds(60);
             Coordinator.LOG.log(Level.WARNING, "the barrier cannot use the table " + table + "_result (" + cause
-                    + "), so a repeated call loses its result; create it, and grant SELECT, INSERT and DELETE on it");
+                    + "), so a call that returns a result fails; create it, and grant SELECT, INSERT and DELETE on it");
         }
         resultsReady = ready;
         return ready;
@@ -391,6 +396,14 @@ public final class Barrier {
         private static final long serialVersionUID = 1L;
 
         FalseResultException(String message) {
+            super(message);
+        }
+    }
+
+    private static final class UnstorableResultException extends IllegalStateException {
+        private static final long serialVersionUID = 1L;
+
+        UnstorableResultException(String message) {
             super(message);
         }
     }

@@ -366,8 +366,19 @@ export class Treaty {
 
 	/** Starts a saga. A saga that was compensated is a result, not an error: check `run.status`. */
 	async startSaga(start: api.SagaStart): Promise<api.SagaState & { existed: boolean }> {
-		checkIndependentCall('startSaga()');
+		checkIndependentCall('startSaga()', 'startSagaOnCommit()');
 		return this.#create({ action: 'start of a saga', path: 'sagas', effect: 'change' }, start);
+	}
+
+	/**
+	 * Starts a saga if and only if the caller's global transaction commits. Find the run by its business key.
+	 *
+	 * @throws RejectedError if the coordinator would refuse this start now.
+	 */
+	async startSagaOnCommit({ headers, refused, signal, ...start }: api.SagaStartOnCommit): Promise<void> {
+		requireXid('startSagaOnCommit');
+		const data = { application: this.#application, ...snakeCase(start) };
+		await this.send({ to: 'sagas:start', data, headers, refused }, { signal });
 	}
 
 	async saga(xid: string, { signal }: api.CallOptions = {}): Promise<api.SagaState> {
@@ -390,13 +401,36 @@ export class Treaty {
 		await this.#answer('refuse', step, { error }, options);
 	}
 
+	/**
+	 * Completes a saga's waiting step if and only if the caller's global transaction commits.
+	 *
+	 * @throws RejectedError if the saga would refuse this answer now.
+	 */
+	async completeStepOnCommit(step: api.WaitingStep, result?: unknown, options: api.AnswerOptions = {}): Promise<void> {
+		await this.#answerOnCommit('complete', { ...snakeCase(step), result }, options);
+	}
+
+	/**
+	 * Refuses a saga's waiting step if and only if the caller's global transaction commits.
+	 *
+	 * @throws RejectedError if the saga would refuse this answer now.
+	 */
+	async refuseStepOnCommit(step: api.WaitingStep, error: string, options: api.AnswerOptions = {}): Promise<void> {
+		await this.#answerOnCommit('refuse', { ...snakeCase(step), error }, options);
+	}
+
+	#answerOnCommit(verb: string, answer: object, { signal, reason }: api.AnswerOptions): Promise<void> {
+		requireXid(`${verb}StepOnCommit`);
+		return this.send({ to: `sagas:${verb}`, data: { ...answer, reason } }, { signal });
+	}
+
 	#answer(
 		verb: string,
 		step: api.WaitingStep,
 		answer: object,
 		{ signal, reason }: api.AnswerOptions,
 	): Promise<unknown> {
-		checkIndependentCall(`${verb}Step()`);
+		checkIndependentCall(`${verb}Step()`, `${verb}StepOnCommit()`);
 		const { xid, ...address } = { xid: undefined, ...step };
 		const path = `${xid === undefined ? 'sagas' : pathOf('sagas', xid)}/${verb}`;
 		const body = { ...snakeCase(address), ...answer, reason };

@@ -119,12 +119,13 @@ export interface PreparedMessage {
 	add(delivery: Delivery): Promise<void>;
 }
 
-export type SagaStart = ({ machine: string; version?: string | undefined } | { definition: object }) &
-	WaitOptions &
+export type SagaStart = SagaStartOnCommit & WaitOptions & Optional<{ idempotencyKey: string }>;
+
+export type SagaStartOnCommit = ({ machine: string; version?: string | undefined } | { definition: object }) &
+	CallOptions &
 	Optional<{
 		input: object;
 		businessKey: string;
-		idempotencyKey: string;
 		deadlineMs: number;
 		headers: Readonly<Record<string, string>>;
 		refused: readonly (number | object)[];

@@ -43,13 +43,14 @@ export function cannotJoin(place: Unjoined): Error | undefined {
 }
 
 /** Throws if the client's method, which takes effect whatever the outcome, is called inside a transaction. */
-export function checkIndependentCall(method: string): void {
+export function checkIndependentCall(method: string, onCommit?: string): void {
 	const place = currentPlace();
 	const around = place?.kind === 'barrier' ? `the barrier's transaction for ${place.gid}` : currentXid();
 	if (place?.kind === 'unjoined') throw placeRefusal(place, method);
 	if (around === undefined) return;
 	let remedy = 'send() a message to a consumer that makes this call in outside(), or use outside() here';
 	if (currentScope()?.kind === 'block') remedy = 'use send(), afterCommit() or outside()';
+	if (onCommit) remedy = `call ${onCommit}, or else ${remedy}`;
 	if (place) remedy = "call it in outside(), with an idempotency key or a business key from the call's gid and branch";
 	throw refuse(method, `it takes effect even if ${around} rolls back or is repeated; ${remedy}`);
 }

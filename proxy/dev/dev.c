@@ -101,9 +101,9 @@ static bool is_sleeping(const cJSON *transaction)
 		BYTES("sleeping "));
 }
 
-/* Whether an AT branch of the transaction can finish before the command starts. A rollback
- * runs newest first, so an undo waits for the cancel of each later participant. That may be
- * the command, so only a call in flight is worth waiting for. */
+/* Whether an AT branch of the transaction can finish before the command starts. An undo can
+ * wait for the cancel of a later participant: in an ordered transaction, or after it has failed.
+ * That may be the command, so only a call in flight is worth waiting for. */
 static bool at_can_finish(struct dev_session *s, const cJSON *transaction,
 			  struct buf *output)
 {

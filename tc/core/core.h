@@ -26,11 +26,11 @@
  * ---------
  *  - Each branch has its own due time. A transaction begun with `ordered` runs
  *    one branch at a time. Otherwise a commit runs all of them concurrently.
- *  - A rollback runs newest first, whatever the resources are. A branch of mode
- *    AT, or of a Seata client, waits for all newer branches, and all older ones
- *    wait for it, also while it fails or hangs. Other branches that follow each
- *    other run concurrently, as do AT branches whose lock keys prove them
- *    independent (parts/footprint.h). XA branches are outside this order.
+ *  - A rollback runs newest first, whatever the resources are. All older branches
+ *    wait for a branch of mode AT, or of a Seata client, also while it fails or hangs.
+ *    Only a Seata client's branch waits for other TCC and saga branches. AT branches
+ *    whose lock keys prove them independent run concurrently (parts/footprint.h).
+ *    XA branches are outside this order.
  *  - A command goes to the instance that registered the branch, else to any
  *    peer of the same application that has the resource, else (AT) to any peer
  *    that has the resource.

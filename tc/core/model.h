@@ -161,7 +161,8 @@ struct gtx {
 	uint32_t n_asked_for;
 	uint32_t n_open; /* not finished */
 	uint32_t n_hung;
-	uint32_t n_in_turn; /* open branches that the blocked ones wait for */
+	uint32_t n_in_turn; /* open branches that all blocked ones wait for */
+	uint32_t n_cancels; /* started and open, of phase_two.c's TURN_SHARED */
 	uint32_t
 		n_committing_xa; /* open XA branches that deliveries wait for */
 	/* With deliveries that have a key: it was decided as the turn-th such
@@ -232,8 +233,9 @@ struct branch {
 	enum branch_status status;
 	enum resolution resolution;
 	bool resolution_unused; /* no command carried it yet */
-	bool stored;            /* has a row */
-	bool keyed;             /* is on core.client_keys */
+	bool overtakes; /* its last undo left before a newer cancel was done */
+	bool stored;    /* has a row */
+	bool keyed;     /* is on core.client_keys */
 	uint64_t client_key;
 	struct job job;                /* its phase two; .instance is behind */
 	struct bytes application_data; /* owned */

@@ -42,13 +42,13 @@ static struct branch *next_in_order(const struct gtx *g, struct list *node)
 
 /*
  * A rollback runs newest first wherever the order can change its result. Resource
- * names cannot tell where that is: one database may have several names, and a TCC
- * action may write any row. So the order depends on the kind of branch, and only
- * lock keys can prove that two AT branches are independent.
+ * names cannot tell where that is, because one database may have several names. So the
+ * order depends on the kind of branch, and only lock keys can prove that two AT branches
+ * are independent. docs/concepts/guarantees.md argues why an undo may overtake a cancel.
  */
 enum turn {
 	TURN_NONE,   /* waits for no branch, and none waits for it */
-	TURN_SHARED, /* runs together with its neighbours of this kind */
+	TURN_SHARED, /* waits for exclusive ones; see waits_for_cancels() */
 	TURN_EXCLUSIVE, /* runs alone, or with neighbours that join_undos() admits */
 };
 
@@ -66,6 +66,12 @@ static enum turn turn_of(const struct branch *b)
 	 * order of Seata's server, and cannot ask for an ordered transaction. */
 	return b->mode == MODE_AT || branch_is_seata(b) ? TURN_EXCLUSIVE
 							: TURN_SHARED;
+}
+
+/* Whether an exclusive branch also waits for the newer branches of TURN_SHARED. */
+static bool waits_for_cancels(const struct branch *b)
+{
+	return branch_is_seata(b);
 }
 
 /* Whether `b` is independent of the branches in `undos`, to which it is added. Seata's
@@ -185,7 +191,7 @@ void phase_two_again(struct core *c, struct branch *b)
 		job_place(c, &b->job, PLACE_BLOCKED);
 }
 
-/* Starts the next run of branches behind `node` that may be under way together. */
+/* Starts the cancels behind `node`, and the next exclusive branches that may run together. */
 static void start_next_turn(struct core *c, struct gtx *g, struct list *node)
 {
 	struct footprint undos = { 0 };
@@ -198,11 +204,15 @@ static void start_next_turn(struct core *c, struct gtx *g, struct list *node)
 
 		if (turn == TURN_NONE || branch_finished(b->status))
 			continue;
-		if (first && turn != turn_of(first))
+		if (turn == TURN_SHARED && !first) {
+			g->n_cancels++;
+			go_or_wait(c, b);
+			continue;
+		}
+		if (g->n_cancels > 0 && waits_for_cancels(b))
 			return;
-		if (first && turn == TURN_EXCLUSIVE &&
-		    !((undos.n > 0 || join_undos(&undos, first)) &&
-		      join_undos(&undos, b)))
+		if (first && !((undos.n > 0 || join_undos(&undos, first)) &&
+			       join_undos(&undos, b)))
 			return;
 		first = first ? first : b;
 		g->n_in_turn++;
@@ -284,8 +294,11 @@ static void branch_command(struct core *c, const struct job *j,
 
 static void branch_sent(struct core *c, struct job *j)
 {
+	struct branch *b = branch_of(j);
+
 	(void)c;
-	branch_of(j)->resolution_unused = false;
+	b->resolution_unused = false;
+	b->overtakes = b->mode == MODE_AT && b->gtx->n_cancels > 0;
 }
 
 static uint64_t branch_gtx(const struct job *j)
@@ -376,8 +389,11 @@ static enum branch_event weigh(const struct core *c, const struct branch *b,
 
 	if (!is_failure(e))
 		return e;
-	if (is_never(e)) /* a resolution came after this command left */
-		return b->resolution_unused ? BRANCH_EV_ROLLBACK_LATER : e;
+	/* A resolution came after this command left, or a cancel may yet remove the obstacle. */
+	if (is_never(e))
+		return b->resolution_unused || b->overtakes
+			       ? BRANCH_EV_ROLLBACK_LATER
+			       : e;
 	if (max > 0 && b->job.failures + 1 >= max)
 		return back ? BRANCH_EV_ROLLBACK_GAVE_UP
 			    : BRANCH_EV_COMMIT_GAVE_UP;
@@ -550,15 +566,18 @@ void phase_two_finish(struct core *c, struct branch *b)
 {
 	/* An operator can end a branch before its turn. The branches behind it then go
 	 * on waiting for those in front of it. */
-	bool had_turn = b->gtx->started && turn_of(b) != TURN_NONE &&
-			b->job.place != PLACE_BLOCKED;
+	const enum turn turn = b->gtx->started && b->job.place != PLACE_BLOCKED
+				       ? turn_of(b)
+				       : TURN_NONE;
 
 	job_place(c, &b->job, PLACE_NONE);
 	branch_free_locks(c, b);
 	b->gtx->n_open--;
 	queue_review(c, b->gtx);
 	phase_two_leave(c, b);
-	if (had_turn && --b->gtx->n_in_turn == 0)
+	if ((turn == TURN_EXCLUSIVE && --b->gtx->n_in_turn == 0) ||
+	    (turn == TURN_SHARED && --b->gtx->n_cancels == 0 &&
+	     b->gtx->n_in_turn == 0))
 		start_next_turn(c, b->gtx, &b->of_gtx);
 	if (b->gtx->started && precedes_deliveries(b) &&
 	    --b->gtx->n_committing_xa == 0)
@@ -602,6 +621,8 @@ static void commit_outcome(struct core *c, struct branch *b, struct outcome *o)
 	} else if (!was_hung && gtx_status_hung((int)g->status)) {
 		c->stats.hung++;
 		asks_release(c, g, gtx_shown(g));
+	} else if (o->done) {
+		asks_review(c, g);
 	}
 }
 

@@ -111,15 +111,30 @@ static void check_row(const struct bank *b, const struct work *undone)
 		b->loose[first->db][first->account]);
 }
 
-/* Within one database, no newer work of the transaction is still in place, unless both
- * are TCC or an operator has intervened. */
+/* Within one database, no newer work of the transaction is still in place, unless that
+ * is TCC or an operator has intervened. */
 static void check_order(const struct bank *b, const struct work *undone)
 {
 	for (const struct work *w = b->works; w; w = w->next)
 		if (w->gtx == undone->gtx && w->db == undone->db &&
 		    w->branch > undone->branch && w->state == WORK_DONE)
-			REQUIRE((w->tcc && undone->tcc) ||
-				b->loose[w->db][w->account]);
+			REQUIRE(w->tcc || b->loose[w->db][w->account]);
+}
+
+/* Whether `w` has to wait for other work of its transaction, because of b->trouble. */
+static bool is_obstructed(const struct bank *b, const struct work *w)
+{
+	for (const struct work *k = b->works; k; k = k->next) {
+		if (k->gtx != w->gtx || k->state != WORK_DONE ||
+		    k->tcc == w->tcc)
+			continue;
+		if (w->tcc ? b->trouble == BANK_PROVIDER_DOWN && !w->ordered &&
+				     k->branch < w->branch
+			   : b->trouble == BANK_TRY_REFERS &&
+				     k->branch > w->branch && k->db == w->db)
+			return true;
+	}
+	return false;
 }
 
 static enum branch_status rollback(struct bank *b, struct work *w)
@@ -127,6 +142,9 @@ static enum branch_status rollback(struct bank *b, struct work *w)
 	int64_t *value = &b->value[w->db][w->account];
 
 	REQUIRE(w->state != WORK_COMMITTED); /* never both */
+	if (w->state == WORK_DONE && is_obstructed(b, w))
+		return w->tcc ? BRANCH_ROLLBACK_RETRYABLE
+			      : BRANCH_ROLLBACK_UNRETRYABLE;
 	if (w->state == WORK_DONE)
 		check_order(b, w);
 	if (w->state == WORK_DONE && w->tcc) {

@@ -6,7 +6,7 @@
  * with an undo record (AT) or a fence (TCC), and both phases' second halves.
  * It REQUIREs what the coordinator promises: no branch is both committed and
  * rolled back, no undo meets a row that somebody else changed, a row of which all
- * is undone has the value from before, a database's work is undone newest first, no
+ * is undone has the value from before, a database's AT work is undone before all older work, no
  * confirm comes for a try that was never done. Rows whose lock an operator took away are
  * loose: an undo that meets another value there says that it is dirty.
  */
@@ -30,6 +30,7 @@ struct work { /* one branch in its database */
 	uint64_t branch;
 	uint64_t gtx;
 	bool tcc;
+	bool ordered; /* its transaction is; then no provider is down */
 	int db;
 	int account;
 	int64_t delta; /* 0: it was never done */
@@ -37,7 +38,15 @@ struct work { /* one branch in its database */
 	enum work_state state;
 };
 
+/* How a TCC try and the older AT branches of its transaction get in each other's way. */
+enum bank_trouble {
+	BANK_INDEPENDENT,
+	BANK_PROVIDER_DOWN, /* a cancel fails until those are undone */
+	BANK_TRY_REFERS, /* an undo in the try's database is refused until the cancel */
+};
+
 struct bank {
+	enum bank_trouble trouble;
 	int64_t value[BANK_DBS][BANK_ACCOUNTS];
 	uint64_t row_lock[BANK_DBS][BANK_ACCOUNTS]; /* of a local transaction */
 	bool loose[BANK_DBS][BANK_ACCOUNTS];

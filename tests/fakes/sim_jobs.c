@@ -52,6 +52,11 @@ static void plan_long(struct job *j)
 	}
 }
 
+static bool is_ordered_job(const struct job *j)
+{
+	return j->work[0].delta % 5 == 0;
+}
+
 void sim_job_plan(int job)
 {
 	struct job *j = &sim.jobs[job];
@@ -137,7 +142,7 @@ static void send_open(int job)
 		e = request(job, RQ_BEGIN, home_peer(j));
 		e->rq.xid.len = 0;
 		e->rq.timeout_ms = 2000 + sim_dice(8000);
-		e->rq.ordered = j->work[0].delta % 5 == 0;
+		e->rq.ordered = is_ordered_job(j);
 		sim_ev_send(e);
 		break;
 	case JOB_REGISTER:
@@ -234,6 +239,8 @@ static void registered(int job, const struct reply *r)
 		done = bank_do(&sim.bank, j->gtx, r->branch, j->work[i].tcc,
 			       j->work[i].db, j->work[i].account,
 			       j->work[i].delta);
+	if (done)
+		bank_find(&sim.bank, r->branch)->ordered = is_ordered_job(j);
 	sim_unlock_row(j, i);
 	sim_trace("job %d branch %" PRIu64 " %s", job, r->branch,
 		  done ? "done" : "not done");

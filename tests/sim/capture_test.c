@@ -267,7 +267,13 @@ static uint64_t run_seeds(enum shortcut shortcut, uint64_t n)
 		const char *broken;
 
 		desk_peer(w.desk, AGENT, "", "agent", "db");
-		w.xid = desk_begin(w.desk);
+		/* Only in an ordered transaction does an undo wait for a cancel. */
+		w.xid = desk_reply(w.desk,
+				   desk_ask(w.desk,
+					    (struct request){ .type = RQ_BEGIN,
+							      .ordered = seed %
+									 2 }))
+				->xid;
 		w.desk->auto_store = false;
 		broken = simulate(&w);
 		if (broken && shortcut == NO_SHORTCUT)

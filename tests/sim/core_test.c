@@ -268,6 +268,8 @@ static void run(uint64_t seed)
 	configure();
 	heap_init(&sim.events, &mem_heap);
 	bank_init(&sim.bank);
+	if (!sim.operated) /* what she gives up would obstruct for ever */
+		sim.bank.trouble = (enum bank_trouble)(seed / 3 % 3);
 	sim_start();
 	for (int a = 0; a < AGENTS; a++) {
 		sim.agents[a].db = a % BANK_DBS;

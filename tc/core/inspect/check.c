@@ -24,6 +24,7 @@
  *       undecided one has a place exactly if its message reserved it
  *   I11 the first open branch in the order of phase two is not blocked; each branch of
  *       an ordered transaction runs alone, and an AT undo only beside its AT neighbours
+ *       and newer cancels; only a branch of a Seata client waits for such a cancel
  *   I12 during a hold, and only then, every saga and all that is undecided is in doubt
  *   I13 an open delivery counts either as backlog or as delayed, a finished one as neither
  */
@@ -150,13 +151,13 @@ static void check_order(const struct gtx *g)
 {
 	bool back = gtx_deciding_rollback(g->status);
 	struct list *node = back ? g->branches.prev : g->branches.next;
-	bool behind_any = false, behind_exclusive = false,
-	     only_undos = !g->ordered;
-	size_t in_turn = 0;
+	bool behind_exclusive = false, only_undos = !g->ordered;
+	size_t in_turn = 0, cancels = 0;
 
 	for (; node != &g->branches; node = back ? node->prev : node->next) {
 		const struct branch *b = branch_at(node);
-		bool exclusive = g->ordered || b->mode == MODE_AT;
+		bool seata = branch_is_seata(b);
+		bool exclusive = g->ordered || b->mode == MODE_AT || seata;
 		bool blocked = b->job.place == PLACE_BLOCKED;
 
 		if (branch_finished(b->status) ||
@@ -164,16 +165,17 @@ static void check_order(const struct gtx *g)
 		    !(g->ordered ||
 		      (back && b->mode != MODE_XA && b->mode != MODE_MSG)))
 			continue;
-		only_undos = only_undos && b->mode == MODE_AT && !blocked;
-		if (!behind_any)
-			REQUIRE(!blocked);
-		else if (exclusive || behind_exclusive)
+		if (exclusive || behind_exclusive)
+			only_undos &= b->mode == MODE_AT && !seata && !blocked;
+		if (behind_exclusive)
 			REQUIRE(blocked || only_undos);
-		in_turn += !blocked;
-		behind_any = true;
+		else
+			REQUIRE(blocked == (seata && cancels > 0));
+		in_turn += exclusive && !blocked;
+		cancels += !exclusive && !blocked;
 		behind_exclusive |= exclusive;
 	}
-	REQUIRE(in_turn == g->n_in_turn);
+	REQUIRE(in_turn == g->n_in_turn && cancels == g->n_cancels);
 }
 
 static size_t dead_letters(const struct gtx *g)

@@ -115,14 +115,40 @@ static void test_at_branches_go_newest_first_across_resources(void **state)
 	assert_int_equal(desk_status(d, xid), GTX_ROLLBACKED);
 }
 
-static void test_cancels_run_together_but_never_beside_an_undo(void **state)
+static void test_cancels_wait_for_newer_undos_but_not_the_reverse(void **state)
 {
 	(void)state;
-	roll_back("TTATT");
-	assert_string_equal(running(), "...TT");
-	assert_string_equal(after_undo_of(3), "....T");
-	assert_string_equal(after_undo_of(4), "..A..");
-	assert_string_equal(after_undo_of(2), "TT...");
+	roll_back("TATATT");
+	assert_string_equal(running(), "...ATT");
+	assert_string_equal(after_undo_of(4), "...A.T");
+	assert_string_equal(after_undo_of(3), ".AT..T");
+	assert_string_equal(after_undo_of(1), "T.T..T");
+}
+
+static void test_an_undo_that_overtook_a_cancel_is_retried(void **state)
+{
+	(void)state;
+	roll_back("AT");
+	const struct command early = *desk_command(d, ids[0]);
+
+	(void)after_undo_of(1);
+	desk_done(d, &early, BRANCH_ROLLBACK_UNRETRYABLE, "dirty");
+	assert_int_equal(desk_status(d, xid), GTX_ROLLBACK_RETRYING);
+	desk_pass(d, 2000);
+	assert_int_equal(desk_command(d, ids[0])->attempt, 2);
+	desk_done(d, desk_command(d, ids[0]), BRANCH_ROLLBACK_UNRETRYABLE,
+		  "dirty");
+	assert_int_equal(desk_status(d, xid), GTX_ROLLBACK_FAILED);
+}
+
+static void test_a_seata_branch_waits_for_an_overtaken_cancel(void **state)
+{
+	(void)state;
+	roll_back("ASAT");
+	assert_string_equal(running(), "..AT");
+	assert_string_equal(after_undo_of(2), "...T");
+	assert_string_equal(after_undo_of(3), ".S..");
+	assert_string_equal(after_undo_of(1), "A...");
 }
 
 static void test_cancels_of_seata_clients_go_one_by_one(void **state)
@@ -231,6 +257,18 @@ static void test_a_dirty_row_does_not_hold_up_other_tables(void **state)
 	assert_int_equal(desk_status(d, xid), GTX_ROLLBACK_FAILED);
 }
 
+static void test_a_hung_cancel_keeps_no_row_locked(void **state)
+{
+	(void)state;
+	roll_back_tables("AAT", (const char *[]){ "s.stock", "s.wallet", "" });
+	assert_string_equal(running(), "AAT");
+	desk_done(d, desk_command(d, ids[2]), BRANCH_ROLLBACK_UNRETRYABLE,
+		  "the provider is down");
+	(void)after_undo_of(0);
+	(void)after_undo_of(1);
+	assert_int_equal(core_stats(d->core).locks_now, 0);
+}
+
 static void test_undos_without_a_proof_keep_their_order(void **state)
 {
 	static const struct {
@@ -261,7 +299,10 @@ int main(void)
 		TEST(test_at_branches_go_newest_first_across_resources),
 		TEST(test_a_dirty_row_does_not_hold_up_other_tables),
 		TEST(test_undos_without_a_proof_keep_their_order),
-		TEST(test_cancels_run_together_but_never_beside_an_undo),
+		TEST(test_cancels_wait_for_newer_undos_but_not_the_reverse),
+		TEST(test_an_undo_that_overtook_a_cancel_is_retried),
+		TEST(test_a_seata_branch_waits_for_an_overtaken_cancel),
+		TEST(test_a_hung_cancel_keeps_no_row_locked),
 		TEST(test_cancels_of_seata_clients_go_one_by_one),
 		TEST(test_xa_branches_neither_wait_nor_hold_up_others),
 		TEST(test_a_commit_runs_all_branches_at_once),

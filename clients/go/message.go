@@ -25,6 +25,8 @@ type Delivery struct {
 	// Schedule lists the pauses before each retry, after which the delivery is
 	// a dead letter. By default it is retried with backoff until it succeeds.
 	Schedule []time.Duration
+	// NoReceipt declares a URL that sends no receipt, such as a partner's webhook.
+	NoReceipt bool
 }
 
 func (d Delivery) object() object {
@@ -32,7 +34,7 @@ func (d Delivery) object() object {
 	for _, pause := range d.Schedule {
 		schedule = append(schedule, milliseconds(pause))
 	}
-	return object{
+	members := object{
 		"to":               optional(d.To),
 		"topic":            optional(d.Topic),
 		"data":             d.Data,
@@ -41,6 +43,10 @@ func (d Delivery) object() object {
 		"deliver_after_ms": optional(milliseconds(d.Delay)),
 		"schedule_ms":      schedule,
 	}
+	if d.NoReceipt { // treatyd 0.9.0 refuses the member, even if it is nil
+		members["receipt"] = false
+	}
+	return members
 }
 
 // Message describes a message for [Client.Publish] or [Barrier.Send].

@@ -113,6 +113,8 @@ class Shop(BaseHTTPRequestHandler):
     def respond(self, status: int, body: Json) -> None:
         text = json.dumps(body).encode()
         self.send_response(status)
+        if "op=" in self.path:  # tells treatyd that no gateway has answered
+            self.send_header("TX-Receipt", "participant")
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(text)))
         self.end_headers()

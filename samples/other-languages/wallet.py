@@ -72,6 +72,7 @@ class Wallet(BaseHTTPRequestHandler):
     def answer(self, status, document):
         body = json.dumps(document).encode()
         self.send_response(status)
+        self.send_header("TX-Receipt", "participant")  # no gateway has answered
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()

@@ -214,6 +214,7 @@ struct command {
 	enum intervention intervention;
 	struct bytes report;      /* INTERVENTION_RETRY */
 	struct bytes participant; /* as registered */
+	bool needs_receipt;       /* a URL's 2xx alone proves nothing */
 	struct bytes key;         /* of a delivery; empty: none */
 	uint64_t timeout_ms;      /* then its answer is not waited for */
 

@@ -241,6 +241,7 @@ struct request {
 	 * of URLs must know (tc/door/participant.h: JSON with URLs, headers).
 	 * The core keeps it and hands it out. */
 	struct bytes participant;
+	bool gives_no_receipt; /* of the same: its URLs send none */
 	/* REGISTER, BEGIN: how long a command may take; 0: the default. */
 	uint64_t call_timeout_ms;
 	/* REGISTER of mode MSG: deliver so long after the commit. */

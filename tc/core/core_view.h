@@ -413,6 +413,7 @@ void core_machines(const struct core *c,
 
 struct topic_view {
 	struct bytes topic, subscriber, resource, participant;
+	bool needs_receipt;
 };
 
 /* Every subscriber of every topic, by topic and subscriber. */

@@ -139,6 +139,7 @@ static int begin_gtx(struct gtx **out, struct core *c, const struct request *rq)
 		.began_wall_ms = c->wall_ms,
 		.check = rq->check,
 		.participant = rq->participant,
+		.needs_receipt = target_needs_receipt(rq, rq->check),
 		.call_timeout_ms = rq->call_timeout_ms,
 		.engine = rq->engine,
 		.way = GTX_BEGIN,

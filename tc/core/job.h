@@ -77,6 +77,7 @@ struct job {
 	uint64_t command;      /* of the last attempt */
 	struct timer timer;
 	uint64_t timeout_ms; /* of a command; 0: as configured */
+	bool needs_receipt;  /* command.needs_receipt */
 	uint32_t attempts;   /* commands sent */
 	uint32_t failures;   /* attempts that count as failed */
 	uint32_t busy;       /* answers "in progress" one after another */

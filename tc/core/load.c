@@ -214,6 +214,7 @@ static int load_record(struct core *c, const struct row *row,
 		.application_data = r->application_data,
 		.sql = r->sql,
 		.participant = r->participant,
+		.needs_receipt = r->needs_receipt,
 		.call_timeout_ms = r->call_timeout_ms,
 		.delivery = { .after_ms = r->deliver_after_ms,
 			      .dispatched = r->dispatched,
@@ -374,6 +375,8 @@ static int load_topic(struct core *c, const struct row *row)
 	what.subscriber = r.subscriber;
 	what.resource = r.resource;
 	what.participant = r.participant;
+	what.needs_receipt = r.needs_receipt;
+	what.gives_no_receipt = r.gives_no_receipt;
 	return topics_put(&c->topics, &what, &s);
 }
 

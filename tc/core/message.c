@@ -33,6 +33,7 @@ static int message_init(struct core *c, struct gtx *g,
 	if (inquiry_new(c, g, JOB_CHECK, r->check) != OK)
 		return E_NOMEM;
 	g->inquiry->job.timeout_ms = r->call_timeout_ms;
+	g->inquiry->job.needs_receipt = r->needs_receipt;
 	return model_dup(&g->inquiry->participant, c->mem, r->participant);
 }
 
@@ -42,6 +43,7 @@ static void message_record(const struct gtx *g, struct gtx_record *r)
 		return;
 	r->check = g->inquiry->job.lane->resource->name;
 	r->participant = g->inquiry->participant;
+	r->needs_receipt = g->inquiry->job.needs_receipt;
 	r->call_timeout_ms = g->inquiry->job.timeout_ms;
 }
 
@@ -125,6 +127,7 @@ static void check_command(struct core *c, const struct job *j,
 	out->type = COMMAND_CHECK;
 	out->mode = MODE_MSG;
 	out->participant = ch->participant;
+	out->needs_receipt = j->needs_receipt;
 }
 
 static void check_sent(struct core *c, struct job *j)

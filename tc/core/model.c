@@ -390,6 +390,7 @@ int branch_new(struct branch **out, struct core *c,
 	b->status = BRANCH_REGISTERED;
 	b->client_key = spec->client_key;
 	b->job.timeout_ms = spec->call_timeout_ms;
+	b->job.needs_receipt = spec->needs_receipt;
 	list_init(&b->of_gtx);
 	rc = copy_spec(b, c, spec);
 	c->data_len += b->application_data.len;

@@ -489,6 +489,7 @@ struct branch_spec {
 	struct bytes resource, application, instance, application_data, sql;
 	struct bytes participant;
 	uint64_t call_timeout_ms;
+	bool needs_receipt;
 	struct delivery delivery; /* mode MSG */
 };
 

@@ -283,6 +283,7 @@ static void branch_command(struct core *c, const struct job *j,
 	out->mode = b->mode;
 	out->application_data = b->application_data;
 	out->participant = b->participant;
+	out->needs_receipt = j->needs_receipt;
 	out->resolution = b->resolution;
 	out->values = branch_trouble(b)->values;
 	out->intervention = branch_trouble(b)->intervention;

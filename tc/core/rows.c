@@ -157,6 +157,7 @@ struct branch_record branch_record(const struct branch *b)
 		.application_data = b->application_data,
 		.sql = b->sql,
 		.participant = b->participant,
+		.needs_receipt = b->job.needs_receipt,
 		.call_timeout_ms = b->job.timeout_ms,
 		.deliver_after_ms = d->after_ms,
 		.dispatched = d->dispatched,

@@ -67,6 +67,11 @@ bool target_listed(const char *words, struct bytes name)
 	return false;
 }
 
+bool target_needs_receipt(const struct request *rq, struct bytes target)
+{
+	return url_is_http(target) && !rq->gives_no_receipt;
+}
+
 int target_check(struct core *c, const struct request *rq, struct bytes name,
 		 const char **what)
 {

@@ -8,6 +8,9 @@
 
 #include "tc/core/model.h"
 
+/* Whether new work for this target must be answered with a receipt. */
+bool target_needs_receipt(const struct request *rq, struct bytes target);
+
 /* Can this be told something, with the request's .participant and
  * .call_timeout_ms? OK, E_INVALID or E_LIMIT with *what, or E_NOMEM. */
 MUST_CHECK int target_check(struct core *c, const struct request *rq,

@@ -50,6 +50,7 @@ static int stage_deliveries(struct core *c, struct gtx *g,
 
 		spec.resource = s->resource;
 		spec.participant = s->participant;
+		spec.needs_receipt = s->needs_receipt;
 		spec.delivery.subscriber = s->name;
 		rc = branch_new(&b, c, &spec);
 		if (rc != OK)
@@ -174,20 +175,34 @@ static struct subscriber *find(const struct core *c, const struct request *rq)
 	return topic ? topic_find(topic, rq->subscriber) : NULL;
 }
 
+/* A service subscribes at each start. That leaves a subscription of version 0.9.0 as it is. */
 static bool says_the_same(const struct subscriber *s, const struct request *rq)
 {
 	return s && bytes_equal(s->resource, rq->resource) &&
-	       bytes_equal(s->participant, rq->participant);
+	       bytes_equal(s->participant, rq->participant) &&
+	       s->gives_no_receipt == rq->gives_no_receipt;
 }
 
 static int subscribe(struct core *c, const struct request *rq,
 		     const struct subscriber *old)
 {
-	const struct topic_record r = { rq->name, rq->subscriber, rq->resource,
-					rq->participant };
-	const struct subscription what = { old ? old->id : c->ids.next,
-					   rq->name, rq->subscriber,
-					   rq->resource, rq->participant };
+	const struct topic_record r = {
+		.topic = rq->name,
+		.subscriber = rq->subscriber,
+		.resource = rq->resource,
+		.participant = rq->participant,
+		.needs_receipt = target_needs_receipt(rq, rq->resource),
+		.gives_no_receipt = rq->gives_no_receipt,
+	};
+	const struct subscription what = {
+		.id = old ? old->id : c->ids.next,
+		.topic = r.topic,
+		.subscriber = r.subscriber,
+		.resource = r.resource,
+		.participant = r.participant,
+		.needs_receipt = r.needs_receipt,
+		.gives_no_receipt = r.gives_no_receipt,
+	};
 	struct answer a = answer_to(rq, OK);
 	bool fresh = !old;
 	struct subscriber *s;

@@ -21,7 +21,8 @@ struct allow_list {
 	size_t n_nets;
 	bool loopback;
 	const char *setting;         /* its name, for errors */
-	struct allow_list *receipts; /* owned; NULL: no URL must send one */
+	struct allow_list *receipts; /* receipt_targets; owned, or NULL */
+	struct allow_list *exempt;   /* no_receipt_targets; likewise */
 };
 
 /* ---- reading ---- */
@@ -188,36 +189,55 @@ int allow_list_new(struct allow_list **out, const struct mem *mem,
 	return new_list(out, mem, "http_targets", entries, why);
 }
 
-int allow_list_require_receipts(struct allow_list *l, struct bytes entries,
-				struct buf *why)
+static int new_url_list(struct allow_list **out, const struct mem *mem,
+			const char *setting, struct bytes entries,
+			struct buf *why)
 {
 	int rc;
 
-	/* As a part of a path, it would silently exempt that participant. */
+	/* As a part of a path, it would silently match no participant. */
 	if (entries.len && memchr(entries.data, ',', entries.len)) {
-		buf_put_text(
-			why,
-			"receipt_targets: separate the URLs by spaces, not by commas");
+		buf_printf(why,
+			   "%s: separate the URLs by spaces, not by commas",
+			   setting);
 		return E_INVALID;
 	}
-	rc = new_list(&l->receipts, l->mem, "receipt_targets", entries, why);
-	if (rc != OK || l->receipts->n_nets == 0)
+	rc = new_list(out, mem, setting, entries, why);
+	if (rc != OK || (*out)->n_nets == 0)
 		return rc;
-	buf_put_text(
+	buf_printf(
 		why,
-		"receipt_targets: a net: range selects no URL; list the participants' URLs");
+		"%s: a net: range selects no URL; list the participants' URLs",
+		setting);
 	return E_INVALID;
+}
+
+int allow_list_require_receipts(struct allow_list *l, struct bytes required,
+				struct bytes exempt, struct buf *why)
+{
+	int rc = new_url_list(&l->receipts, l->mem, "receipt_targets", required,
+			      why);
+
+	return rc == OK ? new_url_list(&l->exempt, l->mem, "no_receipt_targets",
+				       exempt, why)
+			: rc;
+}
+
+static void free_list(struct allow_list *l)
+{
+	if (!l)
+		return;
+	arena_fini(&l->arena);
+	mem_free(l->mem, l);
 }
 
 void allow_list_free(struct allow_list *l)
 {
-	while (l) {
-		struct allow_list *receipts = l->receipts;
-
-		arena_fini(&l->arena);
-		mem_free(l->mem, l);
-		l = receipts;
-	}
+	if (!l)
+		return;
+	free_list(l->receipts);
+	free_list(l->exempt);
+	free_list(l);
 }
 
 /* ---- URLs ---- */
@@ -299,9 +319,15 @@ static bool fits_loopback(const struct allow_list *l, const struct url *url)
 	return bytes_equal(url->host, BYTES("localhost"));
 }
 
-bool allow_list_needs_receipt(const struct allow_list *l, const struct url *url)
+bool allow_list_needs_receipt(const struct allow_list *l, const struct url *url,
+			      bool by_default)
 {
-	return l && (find(l->receipts, url) || fits_loopback(l->receipts, url));
+	if (!l)
+		return by_default;
+	if (find(l->receipts, url) || fits_loopback(l->receipts, url))
+		return true;
+	return by_default && !find(l->exempt, url) &&
+	       !fits_loopback(l->exempt, url);
 }
 
 static void put_url(struct buf *out, const struct url *url)
@@ -381,10 +407,14 @@ void allow_list_unmatched_receipts(const struct allow_list *l,
 void allow_list_without_receipts(const struct allow_list *l,
 				 allow_list_entry_fn *each, void *ctx)
 {
-	for (size_t i = 0; l && i < l->n_entries; i++)
-		if (!covers(l->receipts, &l->entries[i]))
-			each(ctx, l->entries[i].written);
-	if (l && l->loopback && !(l->receipts && l->receipts->loopback))
+	const struct allow_list *exempt = l ? l->exempt : NULL;
+
+	if (!exempt)
+		return;
+	for (size_t i = 0; i < exempt->n_entries; i++)
+		if (!covers(l->receipts, &exempt->entries[i]))
+			each(ctx, exempt->entries[i].written);
+	if (exempt->loopback && !l->receipts->loopback)
 		each(ctx, BYTES("loopback"));
 }
 

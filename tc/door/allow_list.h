@@ -51,9 +51,11 @@ struct allow_list;
  */
 MUST_CHECK int allow_list_new(struct allow_list **out, const struct mem *mem,
 			      struct bytes entries, struct buf *why);
-/* Reads the setting receipt_targets, once: the same entries and errors, but no ranges. */
+/* Reads the settings receipt_targets and no_receipt_targets, once: the same entries and errors,
+ * but no ranges. */
 MUST_CHECK int allow_list_require_receipts(struct allow_list *l,
-					   struct bytes entries,
+					   struct bytes required,
+					   struct bytes exempt,
 					   struct buf *why);
 void allow_list_free(struct allow_list *l); /* NULL is fine */
 
@@ -63,14 +65,15 @@ void allow_list_free(struct allow_list *l); /* NULL is fine */
 MUST_CHECK int allow_list_url(const struct allow_list *l, const struct url *url,
 			      struct buf *why);
 
-bool allow_list_needs_receipt(const struct allow_list *l,
-			      const struct url *url);
+/* True for a URL in receipt_targets, else false for one in no_receipt_targets, else `by_default`. */
+bool allow_list_needs_receipt(const struct allow_list *l, const struct url *url,
+			      bool by_default);
 
 typedef void allow_list_entry_fn(void *ctx, struct bytes entry);
 /* Each entry of receipt_targets that shares no URL with http_targets, or has * or ; in its path. */
 void allow_list_unmatched_receipts(const struct allow_list *l,
 				   allow_list_entry_fn *each, void *ctx);
-/* Each entry of http_targets that has a URL outside receipt_targets. */
+/* Each entry of no_receipt_targets that has a URL outside receipt_targets. */
 void allow_list_without_receipts(const struct allow_list *l,
 				 allow_list_entry_fn *each, void *ctx);
 

@@ -31,7 +31,7 @@ void unlisted_put_json(struct json *j, const char *member,
 	for (size_t i = 0; u && i < count_unlisted(u); i++) {
 		struct buf origin;
 
-		if (allow_list_needs_receipt(list, &u->urls[i]))
+		if (allow_list_needs_receipt(list, &u->urls[i], false))
 			continue;
 		buf_init(&origin, &arena->as_mem);
 		url_put_origin(&origin, &u->urls[i]);

@@ -2,8 +2,8 @@
 #define TC_DOOR_UNLISTED_H
 
 /*
- * Remembers participants that have sent a receipt although receipt_targets did not require it.
- * They use a package, so they belong in that setting.
+ * Remembers participants that have sent a receipt although none was required: they are declared
+ * to give none, or their work was stored by version 0.9.0. They belong in receipt_targets.
  *
  * It keeps the last URL of each of the latest origins, in memory only. A zeroed one is empty.
  */

@@ -40,6 +40,7 @@ int config_new(struct config **out, const struct mem *mem)
 	c->http_listen = HTTP_ADDRESS_DEFAULT;
 	c->http_targets = "";
 	c->receipt_targets = "";
+	c->no_receipt_targets = "";
 	c->store_url = "sqlite";
 	c->store_password_file = "";
 	c->store_timeout_ms = 10000;
@@ -508,7 +509,8 @@ static int check_targets(const struct config *c, struct buf *error)
 
 	if (rc == OK)
 		rc = allow_list_require_receipts(
-			list, bytes_of(c->receipt_targets), error);
+			list, bytes_of(c->receipt_targets),
+			bytes_of(c->no_receipt_targets), error);
 	allow_list_free(list);
 	return rc == E_LIMIT ? E_INVALID : rc;
 }

@@ -43,6 +43,7 @@ struct config {
 	uint32_t log_level;       /* enum log_level */
 	const char *http_targets; /* tc/door/allow_list.h */
 	const char *receipt_targets;
+	const char *no_receipt_targets;
 
 	const char *store_url;           /* "sqlite", or where it is */
 	const char *store_password_file; /* or "" */

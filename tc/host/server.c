@@ -90,7 +90,7 @@ static void warn_of_unmatched(void *ctx, struct bytes entry)
 		LOG_B("entry", entry));
 }
 
-/* What http_targets and receipt_targets say from now on. */
+/* What http_targets and the two lists for receipts say from now on. */
 static int allow_targets(struct server *s, const struct config *config,
 			 struct buf *error)
 {
@@ -101,7 +101,8 @@ static int allow_targets(struct server *s, const struct config *config,
 	if (rc != OK)
 		return rc;
 	rc = allow_list_require_receipts(
-		list, bytes_of(config->receipt_targets), error);
+		list, bytes_of(config->receipt_targets),
+		bytes_of(config->no_receipt_targets), error);
 	if (rc != OK) {
 		allow_list_free(list);
 		return rc;

@@ -335,12 +335,17 @@ const struct setting settings[] = {
 	  "net:10.0.0.0/8, which must lie within one non-public range. A literal\n"
 	  "address needs no range. treatyd checks the address for each connection and\n"
 	  "each call." },
+	{ "no_receipt_targets", NULL, SET_WORDS, AT(no_receipt_targets),
+	  0, 0, true,
+	  "URLs, written as in http_targets, that send no receipt, such as a partner's\n"
+	  "webhook. From other URLs a 2xx counts only with the header TX-Receipt:\n"
+	  "participant. Without it, a gateway or an exception handler may have answered,\n"
+	  "so the outcome is unknown and treatyd calls again." },
 	{ "receipt_targets", NULL, SET_WORDS, AT(receipt_targets),
 	  0, 0, true,
-	  "URLs, written as in http_targets, whose 2xx counts only with the header\n"
-	  "TX-Receipt: participant. Without it, a gateway or an exception handler may\n"
-	  "have answered, so the outcome is unknown and treatyd calls again. List the\n"
-	  "participants and check-backs that use a package." },
+	  "URLs, written as in http_targets, that must send a receipt in any case: also\n"
+	  "if they are declared to give none, and for subscriptions and other work that\n"
+	  "version 0.9.0 or older has stored." },
 	{ "call_timeout", NULL, SET_TIME, AT(caller.call_ms_max),
 	  1, DAY, false,
 	  "Maximum duration of one call; command_timeout also applies. So does a\n"

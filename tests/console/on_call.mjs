@@ -138,7 +138,7 @@ async function retryAll(page, lang, ids) {
 	const received = new Set();
 	wallet = createServer((request, response) => {
 		received.add(new URL(request.url, 'http://wallet').searchParams.get('payment'));
-		request.resume().on('end', () => response.end('{}'));
+		request.resume().on('end', () => response.setHeader('TX-Receipt', 'participant').end('{}'));
 	}).listen(walletPort, '127.0.0.1');
 	await once(wallet, 'listening');
 	await task(

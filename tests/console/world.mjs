@@ -79,7 +79,7 @@ export class World {
 				if (path === '/refuse') this.refused = body;
 				const no = path === '/refuse' || (path === '/fickle' && this.refusing);
 				const status = path === '/fickle' && this.down ? 500 : no ? 409 : path === '/busy' || (path === '/hook' && this.deaf) ? 500 : 200;
-				response.writeHead(status, { 'Content-Type': 'application/json' });
+				response.writeHead(status, { 'Content-Type': 'application/json', 'TX-Receipt': 'participant' });
 				response.end(status === 200
 					? '{"big":9007199254740993}' : '{"error":"short","message":"not enough"}');
 			});

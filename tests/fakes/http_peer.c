@@ -109,6 +109,7 @@ static void answer(struct conn *c, int status, const char *type,
 	char head[512];
 	int n = snprintf(head, sizeof head,
 			 "HTTP/1.1 %d As told\r\nContent-Type: %s\r\n"
+			 "tx-receipt: participant\r\n"
 			 "Content-Length: %zu\r\n\r\n%s",
 			 status, type, strlen(body),
 			 strlen(body) < 256 ? body : "");
@@ -229,9 +230,8 @@ static void act(struct conn *c, const char *path, const char *body)
 	} else if (is(path, "/redirect"))
 		put_text(c, "HTTP/1.1 302 Found\r\nLocation: /s/200\r\n"
 			    "Content-Length: 0\r\n\r\n");
-	else if (is(path, "/receipt"))
-		put_text(c, "HTTP/1.1 200 OK\r\ntx-receipt: participant\r\n"
-			    "Content-Length: 0\r\n\r\n");
+	else if (is(path, "/page"))
+		put_text(c, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
 	else if (is(path, "/gzip"))
 		put_text(c, "HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\n"
 			    "Content-Type: application/json\r\n"

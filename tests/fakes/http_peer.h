@@ -17,7 +17,7 @@
  *   /flood         headers without end, as fast as they are taken
  *   /huge          200 with 4 MiB (/huge/json: as application/json)
  *   /redirect      302 to /s/200
- *   /receipt       200 with a participant's receipt
+ *   /page          200 without a participant's receipt
  *   /reset         half of a 200's body, then RST
  *   /cut           half of a 200's body, then the end
  *   /close         the end without an answer

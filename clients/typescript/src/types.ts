@@ -93,6 +93,8 @@ export type Delivery = ({ to: string; topic?: never } | { topic: string; to?: ne
 		key: string;
 		deliverAfterMs: number;
 		scheduleMs: readonly number[];
+		/** `false` for a URL that sends no receipt, such as a partner's webhook. */
+		receipt: boolean;
 		refused: readonly (number | object)[];
 	}>;
 

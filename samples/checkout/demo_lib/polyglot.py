@@ -75,7 +75,7 @@ class PolyglotStack(Stack):
         self.url = {name: f"http://127.0.0.1:{port}" for name, port in ports.items()}
         self.lossy = LossyProxy(ports["user"])
         sagas = self.url["order"] + "/saga/"
-        self.start_treatyd([*self.heartbeat_options(), "--http-targets", sagas, "--receipt-targets", sagas])
+        self.start_treatyd([*self.heartbeat_options(), "--http-targets", sagas])
         for name in SERVICES:
             made = self.treaty("token", "create", name, "--scope", "service", "--out", f"{self.dir}/{name}.token")
             if made.returncode:

@@ -30,6 +30,7 @@ class NaiveCheck(BaseHTTPRequestHandler):
         xid = parse_qs(urlsplit(self.path).query)["gid"][0]
         found = self.stack.redis("HGET", f"treaty:{{sale}}:barrier:{xid}:00", "msg")
         self.send_response(503 if found is None else 200 if found == "msg" else 409)
+        self.send_header("TX-Receipt", "participant")
         self.send_header("Content-Length", "0")
         self.end_headers()
 

@@ -244,8 +244,7 @@ class Stack:
         self.lossy = LossyProxy(ports["user"])
         self.lossy_points = LossyProxy(ports["points"])
         points = f"http://127.0.0.1:{self.lossy_points.port}/points"
-        self.start_treatyd([*self.heartbeat_options(), "--http-targets", points,
-                            "--receipt-targets", points])
+        self.start_treatyd([*self.heartbeat_options(), "--http-targets", points])
         self.add("points", [
             os.path.join(HERE, "../points"), "--port", str(ports["points"]),
             "--db", f"{self.dir}/points.db"],

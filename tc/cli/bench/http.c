@@ -281,8 +281,9 @@ static int serve_connection(struct load *l, struct load_http_conn *c)
 			on_reply(l, c, &m);
 			continue;
 		}
-		buf_put_text(&c->conn.out,
-			     "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
+		buf_put_text(
+			&c->conn.out,
+			"HTTP/1.1 200 OK\r\nTX-Receipt: participant\r\nContent-Length: 0\r\n\r\n");
 		l->commands_received++;
 	}
 	if (rc == E_AGAIN && c->conn.out.len > 0)

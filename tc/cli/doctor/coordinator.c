@@ -1,5 +1,6 @@
 #include "tc/cli/doctor/checks.h"
 
+#include "rm-agent/xa/server.h"
 #include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/token.h"
@@ -118,14 +119,13 @@ static void check_receipts(struct doctor *d, const cJSON *setup)
 			   doctor_format(d, "receipt_targets = %s", known));
 	} else if (*allowed) {
 		doctor_add(
-			d, DOCTOR_RECEIPT_TARGETS, FOUND_WARNING,
-			"any 200 counts as a success for URLs in these entries of http_targets: %s",
+			d, DOCTOR_RECEIPT_TARGETS, FOUND_OK,
+			"new work needs a receipt, except for these URLs: %s",
 			allowed);
-		doctor_fix(d, "for those that use a package, " FIX_RELOAD,
-			   doctor_format(d, "receipt_targets = %s", allowed));
 	} else {
-		doctor_add(d, DOCTOR_RECEIPT_TARGETS, FOUND_OK,
-			   "treatyd calls no URL without requiring a receipt");
+		doctor_add(
+			d, DOCTOR_RECEIPT_TARGETS, FOUND_OK,
+			"new work needs a receipt, unless its definition says otherwise");
 	}
 	if (*unmatched) {
 		doctor_add(
@@ -276,6 +276,30 @@ static bool lacks_scheme(const struct doctor *d)
 	return lacks;
 }
 
+/* An agent learns that it lacks a right only from the branch of a program that has gone. */
+static void check_abandoned_xa(struct doctor *d)
+{
+	const cJSON *tx;
+	struct answer a;
+	struct url u;
+
+	url_init(&u, d->cli, "/api/v1/transactions");
+	url_param(&u, "error", XA_STAND_IN_FAILS);
+	url_param(&u, "limit", "1");
+	tx = ask(d->cli, &u, NULL, &a) == EXIT_OK
+		     ? cJSON_GetArrayItem(json_member(a.json, "transactions"),
+					  0)
+		     : NULL;
+	if (tx && json_string(tx, "last_error").len > 0) {
+		doctor_add(d, DOCTOR_AGENTS, FOUND_PROBLEM,
+			   "an XA branch of %.*s keeps its locks: %.*s",
+			   SPAN(json_string(tx, "xid")),
+			   SPAN(json_string(tx, "last_error")));
+		doctor_fix(d, "correct that, or start the program", NULL);
+	}
+	answer_free(&a);
+}
+
 void doctor_check_coordinator(struct doctor *d)
 {
 	struct answer a;
@@ -318,4 +342,5 @@ void doctor_check_coordinator(struct doctor *d)
 	check_settings(d);
 	check_hold(d);
 	check_store(d);
+	check_abandoned_xa(d);
 }

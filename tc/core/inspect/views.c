@@ -595,7 +595,8 @@ void core_topics(const struct core *c,
 		LIST_EACH(of_topic, &TOPIC_OF(node)->subscribers) {
 			const struct subscriber *s = SUBSCRIBER_OF(of_topic);
 			struct topic_view v = { s->topic->name, s->name,
-						s->resource, s->participant };
+						s->resource, s->participant,
+						s->needs_receipt };
 
 			if (!each(ctx, v))
 				return;

@@ -146,7 +146,7 @@ static void put_subscription(struct json *j, struct core *c,
 	json_object(j, "after");
 	json_masked(j, "to", to);
 	if (old &&
-	    (other_query ||
+	    (other_query || old->gives_no_receipt != rq->gives_no_receipt ||
 	     member_differs(old->participant, rq->participant, "headers") ||
 	     member_differs(old->participant, rq->participant, "refused")))
 		json_bool(j, "settings_changed", true);

@@ -33,6 +33,7 @@ enum gtx_tag {
 	GTX_LABEL = 33,
 	GTX_WORK = 40,
 	GTX_REST_CANCELLED = 34,
+	GTX_NEEDS_RECEIPT = 35,
 };
 
 enum branch_tag {
@@ -67,6 +68,7 @@ enum branch_tag {
 	BR_DISPATCHED = 27,
 	BR_SQL = 28,
 	BR_KEY_LABELS = 29,
+	BR_NEEDS_RECEIPT = 30,
 };
 
 enum tombstone_tag {
@@ -99,6 +101,7 @@ enum saga_tag {
 	SAGA_DEFINITION = 9,
 	SAGA_INPUT = 10,
 	SAGA_DEPLOYED = 11,
+	SAGA_NEEDS_RECEIPT = 12,
 };
 
 enum machine_tag {
@@ -112,6 +115,8 @@ enum topic_tag {
 	TOPIC_SUBSCRIBER = 2,
 	TOPIC_RESOURCE = 3,
 	TOPIC_PARTICIPANT = 4,
+	TOPIC_NEEDS_RECEIPT = 5,
+	TOPIC_NO_RECEIPT = 6,
 };
 
 enum number_tag { NUMBER_VALUE = 1 };
@@ -176,6 +181,7 @@ static const struct member of_gtx[] = {
 	[GTX_RESERVED_TURN] = { NUMBER, AT(reserved_turn), INT64_MAX },
 	[GTX_RESERVED_BRANCH] = { NUMBER, AT(reserved_branch), INT64_MAX },
 	[GTX_LABEL] = { TEXT, AT(label), 0 },
+	[GTX_NEEDS_RECEIPT] = { FLAG, AT(needs_receipt), 1 },
 	[GTX_WORK] = { TEXT, AT(work), 0 },
 	[GTX_REST_CANCELLED] = { FLAG, AT(rest_cancelled), 1 },
 };
@@ -207,6 +213,7 @@ static const struct member of_branch[] = {
 	[BR_DETAIL] = { TEXT, AT(detail), 0 },
 	[BR_STOPPED] = { TEXT, AT(stopped), 0 },
 	[BR_GIVEN_UP] = { TEXT, AT(given_up), 0 },
+	[BR_NEEDS_RECEIPT] = { FLAG, AT(needs_receipt), 1 },
 	[BR_SQL] = { TEXT, AT(sql), 0 },
 	[BR_KEY_LABELS] = { TEXT, AT(key_labels), 0 },
 };
@@ -237,6 +244,7 @@ static const struct member of_saga[] = {
 	[SAGA_MACHINE] = { NUMBER, AT(machine), UINT64_MAX },
 	[SAGA_STATE] = { TEXT, AT(state), 0 },
 	[SAGA_PARTICIPANT] = { TEXT, AT(participant), 0 },
+	[SAGA_NEEDS_RECEIPT] = { FLAG, AT(needs_receipt), 1 },
 	[SAGA_KEY] = { TEXT, AT(business_key), 0 },
 	[SAGA_TASKS] = { NUMBER, AT(tasks), UINT32_MAX },
 	[SAGA_PART] = { NUMBER, AT(part), UINT32_MAX },
@@ -262,6 +270,8 @@ static const struct member of_topic[] = {
 	[TOPIC_SUBSCRIBER] = { TEXT, AT(subscriber), 0 },
 	[TOPIC_RESOURCE] = { TEXT, AT(resource), 0 },
 	[TOPIC_PARTICIPANT] = { TEXT, AT(participant), 0 },
+	[TOPIC_NEEDS_RECEIPT] = { FLAG, AT(needs_receipt), 1 },
+	[TOPIC_NO_RECEIPT] = { FLAG, AT(gives_no_receipt), 1 },
 };
 #undef AT
 /* clang-format on */

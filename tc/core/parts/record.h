@@ -43,6 +43,7 @@ struct gtx_record {
 	struct bytes check;       /* of a message: the target that is asked */
 	struct bytes participant; /* and what its caller must know */
 	uint64_t call_timeout_ms;
+	bool needs_receipt;        /* of the check-back */
 	uint64_t turn;             /* among those with keyed deliveries */
 	struct bytes business_key; /* of a message */
 	struct bytes request_key;  /* of others; see request_key.h */
@@ -73,6 +74,7 @@ struct branch_record {
 	struct bytes sql;
 	struct bytes participant;
 	uint64_t call_timeout_ms;
+	bool needs_receipt;
 	uint64_t deliver_after_ms;
 	bool dispatched;       /* a delayed delivery may have been sent */
 	struct bytes schedule; /* u64 each, big-endian; record_schedule() */
@@ -123,6 +125,7 @@ struct saga_record {
 	 * the run itself. */
 	uint64_t part;
 	struct bytes participant;
+	bool needs_receipt;
 	struct bytes business_key;
 	struct bytes starter; /* request.starter, if it has a business key */
 	struct start_digest start;
@@ -141,6 +144,7 @@ struct topic_record {
 	struct bytes subscriber;
 	struct bytes resource;
 	struct bytes participant;
+	bool needs_receipt, gives_no_receipt; /* struct subscriber */
 };
 
 /* How many times there are, and the i-th of them. */

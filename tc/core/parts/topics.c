@@ -105,6 +105,8 @@ static struct subscriber *subscriber_new(struct topics *t,
 		return NULL;
 	list_init(&s->of_topic);
 	s->id = what->id;
+	s->needs_receipt = what->needs_receipt;
+	s->gives_no_receipt = what->gives_no_receipt;
 	if (dup(&s->name, t->mem, what->subscriber) == OK &&
 	    dup(&s->resource, t->mem, what->resource) == OK &&
 	    dup(&s->participant, t->mem, what->participant) == OK)

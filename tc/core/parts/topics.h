@@ -34,6 +34,8 @@ struct subscriber {
 	struct bytes name;        /* owned */
 	struct bytes resource;    /* owned: the target */
 	struct bytes participant; /* owned */
+	/* Neither is set for a consumer, or for a URL that version 0.9.0 has stored. */
+	bool needs_receipt, gives_no_receipt;
 };
 
 struct topics {
@@ -54,6 +56,7 @@ struct subscriber *topic_find(const struct topic *topic, struct bytes name);
 struct subscription {
 	uint64_t id;
 	struct bytes topic, subscriber, resource, participant;
+	bool needs_receipt, gives_no_receipt;
 };
 
 /* Add it, or give the one of this name another target (its id stays). OK or

@@ -242,6 +242,7 @@ static int stage_objects(struct core *c, const struct request *rq,
 	if (rc != OK)
 		return rc;
 	g->saga->number = g->party.number;
+	g->saga->needs_receipt = !rq->gives_no_receipt;
 	rc = request_key_new(c, g, rq->request_key, rq->content);
 	if (rc != OK || rq->business_key.len == 0)
 		return rc;

@@ -284,6 +284,7 @@ static void command_of(struct core *c, const struct job *j, struct command *out)
 	out->application_data = call->input;
 	out->attempt = call->attempt;
 	out->participant = call->gtx->saga->participant;
+	out->needs_receipt = call->gtx->saga->needs_receipt;
 	out->service = call->service;
 	out->method = call->method;
 	out->http = call->http;

@@ -89,6 +89,7 @@ static int load_run(struct core *c, const struct row *row,
 		return rc;
 	run->number = row->id;
 	run->machine_id = r->machine;
+	run->needs_receipt = r->needs_receipt;
 	run->loaded_start = r->start;
 	run->tasks = (uint32_t)r->tasks;
 	if (model_dup(&run->loaded_key, c->mem, r->business_key) != OK ||

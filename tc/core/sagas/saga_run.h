@@ -56,6 +56,7 @@ struct saga_run {
 	size_t live_size;         /* as it counts in saga_core.awake_size */
 	struct list awake;        /* on saga_core.awake if there is .live */
 	struct bytes participant; /* owned; handed out with each call */
+	bool needs_receipt;       /* likewise */
 	struct bytes starter;     /* owned; see saga_find.h */
 	struct saga_key *key;     /* NULL: none */
 	struct bytes error;       /* owned; "name: message" of what hinders */

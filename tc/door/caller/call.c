@@ -469,7 +469,8 @@ static bool lacks_receipt(const struct call *call)
 				 &header) == CURLHE_OK &&
 		strcmp(header->value, "participant") == 0;
 
-	if (allow_list_needs_receipt(port->allow_list, &call->request.target))
+	if (allow_list_needs_receipt(port->allow_list, &call->request.target,
+				     call->request.needs_receipt))
 		return !has_receipt;
 	if (has_receipt && port->unlisted)
 		unlisted_note(port->unlisted, &call->request.target);
@@ -489,6 +490,9 @@ static void read_answer(struct call *call, struct caller_answer *a)
 				     .cut = call->cut,
 				     .compressed = is_compressed(call),
 				     .lacks_receipt = lacks_receipt(call),
+				     .is_listed = allow_list_needs_receipt(
+					     call->caller->port->allow_list,
+					     &call->request.target, false),
 				     .resent = call->left > 1 };
 }
 

@@ -308,9 +308,12 @@ void caller_outcome(struct branch_done *done, struct arena *arena,
 			&text,
 			", but an earlier copy of the request got no response");
 	if (unproven)
-		buf_put_text(
+		buf_printf(
 			&text,
-			", but without a receipt, so the participant may not have run; look for a gateway, login check or exception handler in front of it, or remove the URL from receipt_targets");
+			", but without a receipt, so the participant may not have run; look for a gateway, login check or exception handler in front of it. If it never sends \"TX-Receipt: participant\", %slist its URL in treatyd's no_receipt_targets, or give new work \"receipt\": false",
+			answer->is_listed
+				? "remove it from receipt_targets, and "
+				: "");
 	done->error = buf_bytes(&text);
 	/* Refused for another reason than was said would be wrong. */
 	if (call && m == REFUSED && read_refusal(done, arena, answer) != OK) {

@@ -42,7 +42,8 @@ struct caller_answer {
 	bool cut;           /* of more */
 	bool compressed;    /* with Brotli or deflate */
 	bool resent;        /* an earlier copy of the request got no response */
-	bool lacks_receipt; /* although receipt_targets requires one */
+	bool lacks_receipt; /* although one is required … */
+	bool is_listed;     /* … by receipt_targets */
 };
 
 /*

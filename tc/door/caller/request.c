@@ -329,6 +329,7 @@ int caller_request_make(struct caller_request *out, struct arena *arena,
 		 strcmp(rq.method, "DELETE") == 0;
 	rq.refused = p.refused;
 	rq.done = rest.done;
+	rq.needs_receipt = c->needs_receipt && !rest.gives_no_receipt;
 
 	if (rc == E_LIMIT)
 		rc = E_INVALID;

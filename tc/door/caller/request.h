@@ -40,7 +40,8 @@ struct caller_request {
 	size_t n_headers;
 	struct bytes body;
 	struct bytes refused; /* which answers besides 409 say so; or empty */
-	struct bytes done; /* statuses besides 2xx that mean done; or empty */
+	struct bytes done;  /* statuses besides 2xx that mean done; or empty */
+	bool needs_receipt; /* unless the settings say otherwise */
 };
 
 /*

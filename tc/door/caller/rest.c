@@ -150,7 +150,7 @@ int caller_rest_read(struct caller_rest *out, struct participant *p,
 		     struct buf *why)
 {
 	struct filling f = { arena, input, why };
-	struct bytes method, path, headers, refused;
+	struct bytes method, path, headers, refused, receipt;
 	struct caller_rest rest = { 0 };
 	struct json_walk w;
 	int rc;
@@ -176,6 +176,8 @@ int caller_rest_read(struct caller_rest *out, struct participant *p,
 		rc = member(arena, http, BYTES("refused"), &refused);
 	if (rc == OK)
 		rc = member(arena, http, BYTES("done"), &rest.done);
+	if (rc == OK)
+		rc = member(arena, http, BYTES("receipt"), &receipt);
 	if (rc == OK && method.len > 0)
 		rc = text_of(arena, method, &method);
 	if (rc == OK && path.len > 0)
@@ -195,6 +197,7 @@ int caller_rest_read(struct caller_rest *out, struct participant *p,
 	if (rc != OK)
 		return rc;
 	rest.pattern = path;
+	rest.gives_no_receipt = bytes_equal(receipt, BYTES("false"));
 	rest.method = method.len > 0 ? (const char *)method.data : NULL;
 	*out = rest;
 	return participant_check(p, why);

@@ -24,6 +24,7 @@ struct caller_rest {
 	struct bytes path;    /* to come behind the URL's own; may be empty */
 	struct bytes pattern; /* the same with its {names} unfilled */
 	struct bytes done;    /* JSON list of statuses, or empty */
+	bool gives_no_receipt;
 };
 
 /*

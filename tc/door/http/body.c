@@ -145,7 +145,8 @@ static bool take_flag(const struct place *p, struct bytes value)
 
 	if (json_type(value) != JSON_BOOL)
 		return wrong(p, "true or false");
-	*to = bytes_equal(value, BYTES("true"));
+	*to = bytes_equal(value, BYTES("true")) ==
+	      (p->field->type == FIELD_FLAG);
 	return true;
 }
 
@@ -187,6 +188,7 @@ static bool take_value(const struct place *p, struct bytes value)
 	case FIELD_NUMBER:
 		return take_number(p, value);
 	case FIELD_FLAG:
+	case FIELD_OPT_OUT:
 		return take_flag(p, value);
 	case FIELD_LIST:
 		return take_list(p, value);

@@ -20,12 +20,13 @@
 #include "tc/door/http/api.h"
 
 enum field_type {
-	FIELD_TEXT,   /* struct bytes; needed: not empty; .max bytes */
-	FIELD_NUMBER, /* uint64_t, a whole number up to .max */
-	FIELD_FLAG,   /* bool */
-	FIELD_OBJECT, /* struct bytes, as it stands there */
-	FIELD_LIST,   /* the same; up to .max items */
-	FIELD_ANY,    /* the same, of any type */
+	FIELD_TEXT,    /* struct bytes; needed: not empty; .max bytes */
+	FIELD_NUMBER,  /* uint64_t, a whole number up to .max */
+	FIELD_FLAG,    /* bool */
+	FIELD_OPT_OUT, /* bool, true if the member is false */
+	FIELD_OBJECT,  /* struct bytes, as it stands there */
+	FIELD_LIST,    /* the same; up to .max items */
+	FIELD_ANY,     /* the same, of any type */
 };
 
 struct field {

@@ -202,6 +202,7 @@ const struct field delivery_members[] = {
 	FIELD(struct delivery, tombstone, FIELD_FLAG, false, 0),
 	FIELD(struct delivery, headers, FIELD_OBJECT, false, 0),
 	FIELD(struct delivery, refused, FIELD_LIST, false, 32),
+	RECEIPT_FIELD(struct delivery, gives_no_receipt),
 	FIELD(struct delivery, deliver_after_ms, FIELD_NUMBER, false, SPAN_MAX),
 	FIELD(struct delivery, timeout_ms, FIELD_NUMBER, false, SPAN_MAX),
 	FIELD(struct delivery, schedule_ms, FIELD_LIST, false, SCHEDULE_MAX),
@@ -315,6 +316,10 @@ static bool read_target(const struct http_api *api, struct http_call *call,
 			call, answer, at,
 			d->headers.len ? "headers" : "refused",
 			"omitted: for a topic, set it on each subscriber");
+	if (d->gives_no_receipt)
+		return body_refuse(
+			call, answer, at, "receipt",
+			"omitted: for a topic, set it on each subscriber");
 	request->topic = true;
 	request->resource = d->topic;
 	return true;
@@ -345,6 +350,7 @@ bool delivery_request(const struct http_api *api, struct http_call *call,
 		.mode = MODE_MSG,
 		.deliver_after_ms = d->deliver_after_ms,
 		.key = d->key,
+		.gives_no_receipt = d->gives_no_receipt,
 		.call_timeout_ms = d->timeout_ms,
 	};
 	return read_target(api, call, answer, at, d, request) &&

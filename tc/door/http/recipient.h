@@ -10,6 +10,10 @@
 
 #include "tc/door/http/body.h"
 
+/* The member "receipt", for a struct with the flag at `member`. */
+#define RECEIPT_FIELD(type, member)                                            \
+	{ "receipt", FIELD_OPT_OUT, false, 0, offsetof(type, member) }
+
 /* One URL, and the member that it stands in. */
 struct recipient_url {
 	const char *name;
@@ -48,6 +52,7 @@ struct delivery {
 	struct bytes content_type;
 	bool tombstone;
 	struct bytes headers, refused;
+	bool gives_no_receipt;
 	uint64_t deliver_after_ms;
 	uint64_t timeout_ms; /* of one call */
 	struct bytes schedule_ms;

@@ -14,7 +14,8 @@
  */
 
 static const char *const http_keys[] = { "method",  "path", "headers",
-					 "refused", "done", NULL };
+					 "refused", "done", "receipt",
+					 NULL };
 
 /* Each { is closed around a name. */
 static bool good_braces(struct bytes text)
@@ -156,6 +157,7 @@ struct bytes read_http(struct reading *r, const struct path *at,
 	check_headers(r, &here, http);
 	check_refused(r, &here, http);
 	check_done(r, &here, http, compensation);
+	(void)read_member(r, &here, http, "receipt", JSON_BOOL, false);
 	if (r->rc == OK)
 		r->rc = val_print(http, r->a, &text);
 	return text;

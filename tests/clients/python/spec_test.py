@@ -21,7 +21,7 @@ class Specification(unittest.TestCase):
         class Participant(BaseHTTPRequestHandler):
             def do_POST(self) -> None:
                 self.rfile.read(int(self.headers.get("Content-Length", 0)))
-                self.wfile.write(b"HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\n{}")
+                self.wfile.write(b"HTTP/1.0 200 OK\r\nTX-Receipt: participant\r\nContent-Length: 2\r\n\r\n{}")
                 if self.path.startswith("/traced"):
                     received.put(self.headers["traceparent"])
 

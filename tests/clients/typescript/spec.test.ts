@@ -11,6 +11,7 @@ await test('a begin joins the current trace', { timeout: 60_000 }, async (t) => 
 	context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
 	// The coordinator may call only the service's port, where earlier tests may have left retries.
 	const participant: Server = createServer((request, response) => {
+		response.setHeader('TX-Receipt', 'participant');
 		response.end('{}', () => request.url?.startsWith('/traced') && participant.emit('traced', request));
 	}).listen(Number(process.env.PORT), '127.0.0.1');
 	await event(participant, 'listening');

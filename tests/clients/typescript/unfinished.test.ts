@@ -105,7 +105,7 @@ await test('a block rolls back while a local transaction is open or a try is in 
 		if (!request.url!.startsWith('/slow-try')) return void response.writeHead(503).end();
 		participant.emit('operation');
 		operations.push(/op=(\w+)/.exec(request.url!)?.[1]);
-		if (operations.at(-1) !== 'try') response.end('{}');
+		if (operations.at(-1) !== 'try') response.setHeader('TX-Receipt', 'participant').end('{}');
 	});
 	const url = await listen(t, participant, Number(env('PORT')));
 	const slowTry = block(() => Promise.race([treaty.tcc(`${url}/slow-try`), event(participant, 'operation')]));

@@ -284,18 +284,21 @@ static void test_a_stop_does_not_wait_for_a_black_hole(void **state)
 	await_requests(f, 2); /* and goes on afterwards */
 }
 
-static void test_a_listed_target_must_send_a_receipt(void **state)
+static void test_a_target_must_send_a_receipt(void **state)
 {
-	static const char *const accepted[] = { "/receipt", "/s/201" };
+	static const char *const accepted[] = { "/s/201", "/page/webhook" };
+	static const char *const retried[] = { "/page", "/page/webhook/own" };
 	struct fixture *f = *state;
 	const unsigned port = http_peer_port(f->peer);
-	char listed[160];
+	char exempt[160], listed[160];
 
-	(void)snprintf(
-		listed, sizeof listed,
-		"--receipt-targets=http://127.0.0.1:%u/s/200 http://127.0.0.1:%u/receipt",
-		port, port);
-	assert_true(treatyd_start(&f->d, f->targets, listed, NULL));
+	(void)snprintf(exempt, sizeof exempt,
+		       "--no-receipt-targets=http://127.0.0.1:%u/page/webhook",
+		       port);
+	(void)snprintf(listed, sizeof listed,
+		       "--receipt-targets=http://127.0.0.1:%u/page/webhook/own",
+		       port);
+	assert_true(treatyd_start(&f->d, f->targets, exempt, listed, NULL));
 	for (size_t i = 0; i < ARRAY_LEN(accepted); i++) {
 		begin(f);
 		add(f, accepted[i], accepted[i]);
@@ -304,9 +307,9 @@ static void test_a_listed_target_must_send_a_receipt(void **state)
 	}
 	for (int commit = 0; commit < 2; commit++) {
 		begin(f);
-		add(f, "/s/200", "/s/200");
+		add(f, retried[commit], retried[commit]);
 		decide(f, commit ? "commit" : "rollback");
-		await_shown(f, "without a receipt");
+		await_shown(f, "no_receipt_targets");
 		await_shown(f, commit ? "CommitRetrying" : "RollbackRetrying");
 	}
 }
@@ -485,7 +488,7 @@ int main(void)
 		T(test_only_listed_urls_can_be_registered),
 		T(test_a_call_cut_by_kill_9_comes_again_with_its_key),
 		T(test_a_stop_does_not_wait_for_a_black_hole),
-		T(test_a_listed_target_must_send_a_receipt),
+		T(test_a_target_must_send_a_receipt),
 		T(test_a_commit_presents_receipts),
 		T(test_sighup_takes_other_targets),
 		T(test_a_name_that_moves_inside_is_not_followed),

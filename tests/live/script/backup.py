@@ -79,6 +79,7 @@ class Participant(BaseHTTPRequestHandler):
         _, outcome, leg, xid = self.path.split("?")[0].split("/")
         bank.finish("127.0.0.1:7090:" + xid, leg, outcome)
         self.send_response(200)
+        self.send_header("TX-Receipt", "participant")
         self.end_headers()
 
     def log_message(self, *args: Any) -> None:

@@ -410,8 +410,9 @@ def each_agent():
 
 
 def receipt_targets():
-    configure("")
-    expect({"receipt_targets": "warning"})
+    exempt = f"no_receipt_targets = {WALLET}/pay\n"
+    configure(exempt)
+    expect({})
     branch = {"mode": "TCC", "confirm": f"{WALLET}/pay/confirm?key=secret", "cancel": f"{WALLET}/pay/cancel"}
     xid = w.begin()
     w.tc.api(f"transactions/{xid}/branches", branch)
@@ -425,12 +426,12 @@ def receipt_targets():
         "http://127.0.0.1/pay",
         WALLET.replace("http", "https"),
     ):
-        check(f"treatyd warns of {entry}", "matches no participant" in configure(f"receipt_targets = {entry}"))
+        check(f"treatyd warns of {entry}", "matches no participant" in configure(f"{exempt}receipt_targets = {entry}"))
         expect({"unmatched_receipt_target": "problem", "receipt_targets": "problem"})
-    configure(f"receipt_targets = {WALLET}/pay/confirm/")
+    configure(f"{exempt}receipt_targets = {WALLET}/pay/confirm/")
     expect({"receipt_targets": "problem"})
     for right in "receipt_targets = loopback", fix:
-        check(f"treatyd accepts {right}", "matches no participant" not in configure(right))
+        check(f"treatyd accepts {right}", "matches no participant" not in configure(exempt + right))
         expect({})
 
 
@@ -546,7 +547,7 @@ CASES = (
 wallet = ThreadingHTTPServer(("127.0.0.1", 0), Participant)
 threading.Thread(target=wallet.serve_forever, daemon=True).start()
 WALLET, POOLED = f"http://127.0.0.1:{wallet.server_port}", url("shop", POOLER_PORT)
-CONFIG.write_text(f"receipt_targets = {WALLET}/pay\n")
+CONFIG.write_text("")
 w.tc.stop()
 w.tc.url = f"{WALLET}/pay"  # its http_targets
 w.tc.start("--config", str(CONFIG), "--log-level", "info")

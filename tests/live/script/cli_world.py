@@ -54,6 +54,7 @@ class World:
                 world.calls.append(self.path)
                 status = world.answers.get(self.path.split("?")[0], 200)
                 self.send_response(status)
+                self.send_header("TX-Receipt", "participant")
                 self.send_header("Content-Length", "0")
                 self.end_headers()
 

@@ -151,6 +151,7 @@ def example(folder):
 class Yes(http.server.BaseHTTPRequestHandler):
     def do_POST(self):
         self.send_response(200)
+        self.send_header("TX-Receipt", "participant")
         self.send_header("Content-Length", "0")
         self.end_headers()
 

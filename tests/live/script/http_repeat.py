@@ -42,6 +42,7 @@ class Participant(BaseHTTPRequestHandler):
             got.setdefault(body["key"], set()).add(
                 self.headers["Idempotency-Key"])
         self.send_response(200)
+        self.send_header("TX-Receipt", "participant")
         self.send_header("Content-Length", "0")
         self.end_headers()
 

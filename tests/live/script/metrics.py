@@ -44,6 +44,7 @@ class Participant(BaseHTTPRequestHandler):
         if path == "/confirm":
             time.sleep(SLOW)
         self.send_response(409 if path == "/never" else 200)
+        self.send_header("TX-Receipt", "participant")
         self.send_header("Content-Length", "0")
         self.end_headers()
 

@@ -255,6 +255,7 @@ class Participant(BaseHTTPRequestHandler):
             urlsplit(self.path).path, 500)
         body = b'{"error": "no", "message": "never"}' if status == 409 else b"{}"
         self.send_response(status)
+        self.send_header("TX-Receipt", "participant")
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()

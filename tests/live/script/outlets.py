@@ -87,6 +87,7 @@ class Receiver:
                 time.sleep(delay)
                 try:
                     self.send_response(status)
+                    self.send_header("TX-Receipt", "participant")
                     if status == 302:
                         self.send_header("Location", "/elsewhere")
                     self.send_header("Content-Type", "application/json")

@@ -179,6 +179,7 @@ class Handler(BaseHTTPRequestHandler):
     def do_POST(self):
         self.rfile.read(int(self.headers["Content-Length"]))
         self.send_response(200)
+        self.send_header("TX-Receipt", "participant")
         self.end_headers()
 HTTPServer(("127.0.0.1", {port}), Handler).handle_request()"""
     dev = Dev(f"""begin mixed; psql -qX -c "SET treaty_xid = '$xid'" -c "$add"

@@ -41,6 +41,7 @@ class Handler(BaseHTTPRequestHandler):
         status, answer = answers.get(path, (200, {}))
         text = json.dumps(answer).encode()
         self.send_response(status)
+        self.send_header("TX-Receipt", "participant")
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(text)))
         self.end_headers()

@@ -137,8 +137,11 @@ static void test_a_message_comes_back_as_it_went(void **state)
 {
 	struct gtx_record in = some_gtx(), out;
 	struct branch_record b = some_branch(), got;
-	struct topic_record t = { BYTES("T"), BYTES("S"), BYTES("R"),
-				  BYTES("{}") };
+	struct topic_record t = { .topic = BYTES("T"),
+				  .subscriber = BYTES("S"),
+				  .resource = BYTES("R"),
+				  .needs_receipt = true,
+				  .participant = BYTES("{}") };
 	struct topic_record back;
 	struct buf schedule;
 

@@ -5,6 +5,7 @@
 
 #include <cmocka.h>
 
+#include "tc/core/parts/record.h"
 #include "tests/fakes/desk.h"
 
 /* Participants that are called by URL, that are busy, and that have nothing to
@@ -100,6 +101,67 @@ static void test_an_origin_is_called_without_anybody_connected(void **state)
 	assert_int_equal(desk_status(d, xid), GTX_COMMITTED);
 	desk_pass(d, 1);
 	assert_int_equal(core_stats(d->core).origins_now, 0);
+}
+
+/* Rewrites the durable branches and subscriptions as version 0.9.0 wrote them. */
+static void remove_receipt_marks(struct desk *d)
+{
+	for (struct desk_row *row = d->rows; row < d->rows + d->n_rows; row++) {
+		struct branch_record b;
+		struct topic_record t;
+		struct buf old;
+
+		buf_init(&old, &mem_heap);
+		if (row->table == ROW_BRANCH) {
+			assert_int_equal(
+				record_get_branch(&b, &mem_heap, row->body),
+				OK);
+			b.needs_receipt = false;
+			record_put_branch(&old, &b);
+		} else if (row->table == ROW_TOPIC) {
+			assert_int_equal(record_get_topic(&t, row->body), OK);
+			t.needs_receipt = false;
+			record_put_topic(&old, &t);
+		} else {
+			continue;
+		}
+		assert_true(old.len < row->body.len);
+		memcpy((void *)(uintptr_t)row->body.data, old.data, old.len);
+		row->body.len = old.len;
+		buf_fini(&old);
+	}
+}
+
+static void test_only_new_work_needs_a_receipt(void **state)
+{
+	struct desk *d = *state;
+	struct bytes xid = desk_begin(d);
+	struct request subscribe = { .type = RQ_SUBSCRIBE,
+				     .name = BYTES("orders"),
+				     .subscriber = BYTES("stock"),
+				     .resource = BYTES(STOCK) };
+	const struct request publish = { .type = RQ_REGISTER,
+					 .xid = xid,
+					 .mode = MODE_MSG,
+					 .topic = true,
+					 .resource = BYTES("orders") };
+	uint64_t stored = branch(d, xid, MODE_TCC, SHOP), fresh, repeated,
+		 changed;
+
+	assert_int_equal(answer(d, subscribe)->err, OK);
+	remove_receipt_marks(d);
+	assert_int_equal(desk_crash(d), OK);
+	fresh = branch(d, xid, MODE_TCC, SHOP);
+	assert_true(answer(d, subscribe)->existed);
+	repeated = answer(d, publish)->branch;
+	subscribe.participant = BYTES("{}");
+	assert_int_equal(answer(d, subscribe)->err, OK);
+	changed = answer(d, publish)->branch;
+	desk_ask_end(d, xid, true, 0);
+	assert_false(desk_command(d, stored)->needs_receipt);
+	assert_false(desk_command(d, repeated)->needs_receipt);
+	assert_true(desk_command(d, fresh)->needs_receipt);
+	assert_true(desk_command(d, changed)->needs_receipt);
 }
 
 static void test_an_origin_is_one_peer_for_all_who_use_it(void **state)
@@ -354,6 +416,7 @@ int main(void)
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 	const struct CMUnitTest tests[] = {
 		T(test_an_origin_is_called_without_anybody_connected),
+		T(test_only_new_work_needs_a_receipt),
 		T(test_an_origin_is_one_peer_for_all_who_use_it),
 		T(test_origins_take_no_agents_place),
 		T(test_an_origin_is_nobodys_to_offer),

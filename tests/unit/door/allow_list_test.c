@@ -563,7 +563,7 @@ static void test_receipt_targets_that_select_nothing_are_refused(void **state)
 					     "net:10.0.0.0/8" };
 
 	(void)state;
-	for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) {
+	for (size_t i = 0; i < 2 * ARRAY_LEN(wrong); i++) {
 		struct allow_list *list;
 		struct flaky f;
 		struct buf why;
@@ -574,9 +574,11 @@ static void test_receipt_targets_that_select_nothing_are_refused(void **state)
 						BYTES("http://a http://b"),
 						&why),
 				 OK);
-		assert_int_equal(allow_list_require_receipts(
-					 list, bytes_of(wrong[i]), &why),
-				 E_INVALID);
+		assert_int_equal(
+			allow_list_require_receipts(
+				list, bytes_of(i % 2 ? "" : wrong[i / 2]),
+				bytes_of(i % 2 ? wrong[i / 2] : ""), &why),
+			E_INVALID);
 		allow_list_free(list);
 		buf_fini(&why);
 		assert_int_equal(f.live, 0);

@@ -557,7 +557,8 @@ static void test_subscribers_are_listed(void **state)
 	expect_get("/api/v1/topics/b/subscribers", 200,
 		   "{\"subscribers\":[{\"topic\":\"b\","
 		   "\"subscriber\":\"stock\",\"resource\":\"http://stock:80\","
-		   "\"participant\":{\"commit\":\"http://stock/in\"}}]}");
+		   "\"participant\":{\"commit\":\"http://stock/in\"},"
+		   "\"receipt\":false}]}");
 	expect_get("/api/v1/topics/c/subscribers", 404, "topic_not_found");
 }
 

@@ -88,6 +88,7 @@ class Delivery(TypedDict, total=False):
         topic: The topic whose subscribers receive it.
         data: The body, as JSON.
         headers: Further headers of the call.
+        receipt: False for a URL that sends no receipt, such as a partner's webhook.
         deliver_after_ms: The delay before the first attempt.
     """
 
@@ -100,6 +101,7 @@ class Delivery(TypedDict, total=False):
     key: str
     headers: Mapping[str, str]
     refused: Sequence[Any]
+    receipt: bool
     timeout_ms: int
     deliver_after_ms: int
     schedule_ms: Sequence[int]

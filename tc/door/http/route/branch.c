@@ -58,6 +58,7 @@ static const struct field members[] = {
 	DELIVERY(tombstone, FIELD_FLAG, 0),
 	DELIVERY(headers, FIELD_OBJECT, 0),
 	DELIVERY(refused, FIELD_LIST, 32),
+	RECEIPT_FIELD(struct branch, delivery.gives_no_receipt),
 	DELIVERY(deliver_after_ms, FIELD_NUMBER, SPAN_MAX),
 	DELIVERY(timeout_ms, FIELD_NUMBER, SPAN_MAX),
 	DELIVERY(schedule_ms, FIELD_LIST, 100),
@@ -123,6 +124,8 @@ static const char *misplaced(const struct branch *b, unsigned has)
 		{ "headers", b->delivery.headers.data != NULL,
 		  ~(unsigned)HAS_CAPTURE },
 		{ "refused", b->delivery.refused.data != NULL,
+		  ~(unsigned)HAS_CAPTURE },
+		{ "receipt", b->delivery.gives_no_receipt,
 		  ~(unsigned)HAS_CAPTURE },
 		{ "timeout_ms", b->delivery.timeout_ms > 0,
 		  ~(unsigned)HAS_CAPTURE },
@@ -211,6 +214,7 @@ static bool whom(const struct http_api *api, struct http_call *call,
 		return body_refuse(
 			call, answer, NULL, "application",
 			"omitted: it applies only to an agent's resource");
+	request->gives_no_receipt = b->delivery.gives_no_receipt;
 	return recipient_urls(api, call, answer, NULL, &to, &request->resource,
 			      &request->participant);
 }

@@ -16,7 +16,7 @@
  * that is asked for.
  *
  *   POST /api/v1/messages  {"name","application","check","headers","refused",
- *                           "check_timeout_ms","timeout_ms","ordered",
+ *                           "receipt","check_timeout_ms","timeout_ms","ordered",
  *                           "business_key","deliveries":[…],"submit","wait_ms"}
  *
  *   STEP_BEGIN -> STEP_REGISTER, once for each delivery -> STEP_SUBMIT -> 201
@@ -38,7 +38,7 @@ struct message {
 	struct bytes name, application, business_key;
 	struct bytes check, headers, refused, deliveries;
 	uint64_t check_timeout_ms, timeout_ms, wait_ms;
-	bool ordered, submit;
+	bool ordered, submit, gives_no_receipt;
 };
 
 static const struct field members[] = {
@@ -48,6 +48,7 @@ static const struct field members[] = {
 	FIELD(struct message, check, FIELD_TEXT, false, URL_LEN_MAX),
 	FIELD(struct message, headers, FIELD_OBJECT, false, 0),
 	FIELD(struct message, refused, FIELD_LIST, false, 32),
+	RECEIPT_FIELD(struct message, gives_no_receipt),
 	FIELD(struct message, check_timeout_ms, FIELD_NUMBER, false, SPAN_MAX),
 	FIELD(struct message, timeout_ms, FIELD_NUMBER, false, SPAN_MAX),
 	FIELD(struct message, ordered, FIELD_FLAG, false, 0),
@@ -139,10 +140,12 @@ static bool read_check(const struct http_api *api, struct http_call *call,
 		return recipient_any(api, call, answer, NULL, &to, &to.check,
 				     m->check, &begin->check,
 				     &begin->participant);
-	if (m->headers.len + m->refused.len > 0)
+	if (m->headers.len + m->refused.len > 0 || m->gives_no_receipt)
 		return body_refuse(
 			call, answer, NULL,
-			m->headers.len ? "headers" : "refused",
+			m->headers.len   ? "headers"
+			: m->refused.len ? "refused"
+					 : "receipt",
 			"omitted without a \"check\" URL, to which it "
 			"applies; deliveries have their own");
 	return true;
@@ -166,6 +169,7 @@ enum http_verdict http_message(const struct http_api *api,
 		.application = m.application,
 		.timeout_ms = m.timeout_ms,
 		.ordered = m.ordered,
+		.gives_no_receipt = m.gives_no_receipt,
 		.call_timeout_ms = m.check_timeout_ms,
 		.business_key = call->idempotency_key,
 		.traceparent = call->traceparent,

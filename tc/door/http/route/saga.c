@@ -17,7 +17,8 @@
  *
  *   POST /api/v1/sagas             {"machine","version" | "definition",
  *                                   "business_key","input","deadline_ms",
- *                                   "headers","refused","application","wait_ms"}
+ *                                   "headers","refused","receipt","application",
+ *                                   "wait_ms"}
  *   GET  /api/v1/sagas             as transactions are listed
  *   GET  /api/v1/sagas/{}          with "run": data, path, calls
  *   POST /api/v1/sagas/{}/forward|compensate|skip
@@ -31,6 +32,7 @@ struct start {
 	struct bytes machine, version, definition;
 	struct bytes business_key, input, headers, refused, application;
 	uint64_t deadline_ms, wait_ms;
+	bool gives_no_receipt;
 };
 
 static const struct field start_members[] = {
@@ -41,6 +43,7 @@ static const struct field start_members[] = {
 	FIELD(struct start, input, FIELD_OBJECT, false, 0),
 	FIELD(struct start, headers, FIELD_OBJECT, false, 0),
 	FIELD(struct start, refused, FIELD_LIST, false, 32),
+	RECEIPT_FIELD(struct start, gives_no_receipt),
 	FIELD(struct start, application, FIELD_TEXT, false, TEXT_MAX),
 	FIELD(struct start, deadline_ms, FIELD_NUMBER, false, SPAN_MAX),
 	FIELD(struct start, wait_ms, FIELD_NUMBER, false, WAIT_MAX),
@@ -89,6 +92,7 @@ enum http_verdict http_saga_start(const struct http_api *api,
 		.traceparent = call->traceparent,
 		.content = content,
 		.input = s.input,
+		.gives_no_receipt = s.gives_no_receipt,
 		.timeout_ms = s.deadline_ms,
 		.wait_ms = s.wait_ms,
 	};

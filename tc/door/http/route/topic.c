@@ -14,12 +14,13 @@
  *   GET    /api/v1/topics/{topic}/subscribers         of one
  *   POST   /api/v1/topics/{topic}/subscribers         {"subscriber","to",
  *                                                      "headers",
- *                                                      "refused"}
+ *                                                      "refused","receipt"}
  *   DELETE /api/v1/topics/{topic}/subscribers/{name}
  */
 
 struct subscription {
 	struct bytes subscriber, to, headers, refused;
+	bool gives_no_receipt;
 };
 
 static const struct field members[] = {
@@ -27,6 +28,7 @@ static const struct field members[] = {
 	FIELD(struct subscription, to, FIELD_TEXT, true, URL_LEN_MAX),
 	FIELD(struct subscription, headers, FIELD_OBJECT, false, 0),
 	FIELD(struct subscription, refused, FIELD_LIST, false, 32),
+	RECEIPT_FIELD(struct subscription, gives_no_receipt),
 };
 
 enum http_verdict http_subscribe(const struct http_api *api,
@@ -50,6 +52,7 @@ enum http_verdict http_subscribe(const struct http_api *api,
 		.subscriber = s.subscriber,
 		.resource = request->resource,
 		.participant = request->participant,
+		.gives_no_receipt = s.gives_no_receipt,
 		.actor = http_actor(call),
 	};
 	call->about = s.subscriber;
@@ -117,6 +120,8 @@ static bool each_subscriber(void *ctx, struct topic_view t)
 	json_text(l->json, "subscriber", t.subscriber);
 	json_masked(l->json, "resource", t.resource);
 	view_participant(l->json, "participant", t.participant);
+	if (url_is_http(t.resource))
+		json_bool(l->json, "receipt", t.needs_receipt);
 	json_end(l->json);
 	return true;
 }

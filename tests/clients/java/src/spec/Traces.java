@@ -27,6 +27,7 @@ public final class Traces {
         int port = Integer.parseInt(System.getenv("PORT")); // the coordinator may call no other
         HttpServer participant = HttpServer.create(new InetSocketAddress("127.0.0.1", port), 0);
         participant.createContext("/traced", exchange -> {
+            exchange.getResponseHeaders().set("TX-Receipt", "participant");
             exchange.sendResponseHeaders(200, -1);
             exchange.close();
             RECEIVED.add(String.valueOf(exchange.getRequestHeaders().getFirst("traceparent")));

@@ -48,6 +48,11 @@ public final class Delivery {
         return set("schedule_ms", Arrays.stream(pauses).map(Duration::toMillis).toList());
     }
 
+    /** Declares a URL that sends no receipt, such as a partner's webhook. */
+    public Delivery withoutReceipt() {
+        return set("receipt", false);
+    }
+
     private Delivery set(String name, Object value) {
         options.putAll(Json.object(name, value));
         return this;

@@ -9,6 +9,7 @@ import unittest
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -179,10 +180,42 @@ class Undecided(unittest.TestCase):
             chain.get(LIMIT_S, interval=0.01)
             self.assertRaisesRegex(TaskRevokedError, "rolled back", dropped.get, LIMIT_S, interval=0.01)
 
-            with self.assertLogs("treaty", "WARNING"):
-                send(paid.rpartition(":")[0] + ":999999999999", "forgotten").get(LIMIT_S, interval=0.01)
+            forgotten = send(paid.rpartition(":")[0] + ":999999999999", "forgotten")
+            self.assertRaisesRegex(treaty.Unknown, "note has not run", forgotten.get, LIMIT_S, interval=0.01)
         self.assertEqual((outcome(paid), outcome(declined)), ("Committed", "Rollbacked"))
-        self.assertEqual((ran[2:], started), (["paid", "next", "forgotten"], ran[1:]))
+        self.assertEqual((ran[2:], started), (["paid", "next"], ran[1:]))
+
+    def test_a_delayed_task_learns_its_outcome_before_its_delay(self) -> None:
+        app, ran, sent = celery_app(), [], []
+        paid, declined = treaty.begin("paid"), treaty.begin("declined")
+        tomorrow = datetime.now(UTC) + timedelta(days=1)
+
+        def note(word: str) -> None:
+            ran.append((word, datetime.now(UTC)))
+
+        def record(headers: dict[str, Any], **signal: Any) -> None:
+            sent.append(dict(headers))
+
+        def messages(result: Any) -> list[tuple[str | None, datetime]]:
+            return [(h.get("treaty_after"), datetime.fromisoformat(h["eta"])) for h in sent if h["id"] == result.id]
+
+        task = app.task(note, name="delayed", shared=False)
+        celery.signals.after_task_publish.connect(record)
+        self.addCleanup(celery.signals.after_task_publish.disconnect, record)
+        with worker(app):
+            late, dropped = (
+                self.send_on_commit(xid, partial(task.apply_async, ["late"], eta=tomorrow)) for xid in (paid, declined)
+            )
+            until("the worker has asked", lambda: len(messages(late)) > 1)
+            treaty.commit(paid)
+            treaty.rollback(declined)
+            self.assertRaisesRegex(TaskRevokedError, "rolled back", dropped.get, LIMIT_S, interval=0.01)
+            until("the task needs no coordinator", lambda: (None, tomorrow) in messages(late))
+            self.assertEqual(set(messages(late)), {(paid, tomorrow), (None, tomorrow)})
+
+            soon = datetime.now(UTC) + timedelta(seconds=1)
+            self.send_on_commit(paid, partial(task.apply_async, ["soon"], eta=soon)).get(LIMIT_S, interval=0.01)
+        self.assertEqual([(word, at >= soon) for word, at in ran], [("soon", True)])
 
     def test_a_waiting_task_survives_deduplication_its_serializer_and_a_failed_requeue(self) -> None:
         app, xid, ran, sent = celery_app(), treaty.begin("paid"), [], set()

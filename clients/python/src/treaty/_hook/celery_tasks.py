@@ -2,6 +2,9 @@
 
 The callee sends the task at its local commit, with the xid in a header, and the worker asks the
 coordinator. So the task waits in the broker, and a restart of the callee cannot lose it.
+
+The coordinator forgets outcomes, so the worker asks as soon as it gets a task, also one with an ETA.
+After a commit it sends that task again without the header, to wait for its ETA.
 """
 
 import logging
@@ -9,6 +12,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
+from datetime import UTC, datetime
 from functools import partialmethod
 from inspect import getattr_static
 from typing import Any
@@ -16,15 +20,18 @@ from typing import Any
 from celery import Task, signals
 from celery.canvas import Signature
 from celery.exceptions import Ignore
+from celery.utils.time import maybe_iso8601, maybe_make_aware
 from kombu.serialization import registry  # type: ignore[attr-defined]
 
 from .. import commit, rollback, status
 from .._client import COMMIT_STATUSES
+from .._errors import Unknown
 from ..celery import JoinedTask
 from .threads import uninherited
 
 log = logging.getLogger("treaty")
 HEADER = "treaty_after"
+_ASK_AT = "treaty_ask_at"  # a header: the Unix time of the next request
 _SERIALIZER = "treaty_serializer"
 POLL_INTERVAL = 1.0
 
@@ -59,7 +66,7 @@ def _add_header(headers: dict[str, Any], **signal: Any) -> None:
 
 
 def _may_run(name: str, xid: str) -> bool | None:
-    """None if the worker must ask again."""
+    """None if the worker must ask again. Raises Unknown if the outcome is forgotten."""
     try:
         found = status(xid)
         # A read can show a decision before its fsync, but the response to its repeat cannot.
@@ -82,21 +89,34 @@ def _may_run(name: str, xid: str) -> bool | None:
                 error,
             )
             return None
-    # Records expire, as before a task with a distant ETA. Dropping it could lose a committed order's task.
-    log.warning("the task %s runs, although the coordinator no longer knows the outcome of %s", name, xid)
-    return True
+    raise Unknown(
+        f"the task {name} has not run, because the coordinator no longer knows the outcome of {xid};"
+        " if the data show that it has committed, send the task again",
+        xid=xid,
+    )
 
 
-def _note_serializer(request: Any, **signal: Any) -> None:
-    """A running task's own request does not tell how its arguments were encoded."""
-    if HEADER in request.request_dict:
-        request.request_dict[_SERIALIZER] = registry.type_to_name.get(request.content_type)
+def _on_receipt(request: Any, **signal: Any) -> None:
+    headers = request.request_dict
+    if HEADER not in headers:
+        return
+    # A running task's own request does not tell how its arguments were encoded.
+    headers[_SERIALIZER] = registry.type_to_name.get(request.content_type)
+    # The worker schedules by this attribute. The message keeps the task's own ETA.
+    request._eta = datetime.fromtimestamp(headers[_ASK_AT], UTC) if _ASK_AT in headers else None
 
 
-def _requeue(task: Any) -> bool:
-    """Sends the message again. retry() would use up the task's own attempts."""
+def _future_eta(task: Any) -> datetime | None:
+    if not task.request.eta:
+        return None
+    eta = maybe_make_aware(maybe_iso8601(task.request.eta), task.app.timezone)
+    return eta if eta > datetime.now(UTC) else None
+
+
+def _requeue(task: Any, eta: datetime | None) -> bool:
+    """Sends the message again, with the request's headers. retry() would use up the task's own attempts."""
     try:
-        again = task.signature_from_request(countdown=POLL_INTERVAL)
+        again = task.signature_from_request(eta=eta)
         options = {**again.options, "serializer": task.request.get(_SERIALIZER) or task.serializer}
         # The task's own apply_async() may take this message for a duplicate, and drop it.
         Task.apply_async(task, again.args, again.kwargs, **options)
@@ -112,8 +132,11 @@ def _before_start(task: Any, own_handler: Any, /, *args: Any, **kwargs: Any) -> 
     request = task.request
     if xid := (request.headers or {}).get(HEADER):
         may_run = _may_run(task.name, xid)
-        if may_run is None and _requeue(task):
-            raise Ignore
+        if may_run is None:
+            request.headers[_ASK_AT] = ask_at = time.time() + POLL_INTERVAL
+            # A worker of 0.9.0 knows only the ETA.
+            if _requeue(task, _future_eta(task) or datetime.fromtimestamp(ask_at, UTC)):
+                raise Ignore
         while may_run is None:  # the message is acknowledged, so a Reject would lose it
             time.sleep(POLL_INTERVAL)
             may_run = _may_run(task.name, xid)
@@ -121,7 +144,12 @@ def _before_start(task: Any, own_handler: Any, /, *args: Any, **kwargs: Any) -> 
             log.info("the task %s[%s] is dropped, because %s is rolled back", task.name, request.id, xid)
             task.backend.mark_as_revoked(request.id, f"{xid} is rolled back", request, not task.ignore_result)
             raise Ignore
-        del request.headers[HEADER]  # the task's retries need not ask
+        for header in HEADER, _ASK_AT, _SERIALIZER:  # neither the delayed task nor its retries need ask
+            request.headers.pop(header, None)
+        while eta := _future_eta(task):
+            if _requeue(task, eta):
+                raise Ignore
+            time.sleep(POLL_INTERVAL)
     own_handler.__get__(task, type(task))(*args, **kwargs)
 
 
@@ -132,5 +160,5 @@ def _hook_tasks(sender: Any, **signal: Any) -> None:
 
 
 signals.before_task_publish.connect(_add_header)
-signals.task_received.connect(_note_serializer)
+signals.task_received.connect(_on_receipt)
 signals.worker_init.connect(_hook_tasks)

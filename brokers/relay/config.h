@@ -51,6 +51,7 @@ struct cluster_config {
 	uint64_t dedup_keep_ms;   /* redis */
 	uint64_t database;        /* redis */
 	uint64_t wait_replicas;   /* redis */
+	bool weak_durability;     /* redis */
 	const char *barrier_tags; /* redis; NULL for other brokers */
 	struct property *properties;
 	size_t n_properties;

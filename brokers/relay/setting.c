@@ -81,6 +81,10 @@ const struct relay_setting cluster_settings[] = {
 	{ "0", "redis",
 	  { "wait_replicas", NULL, SET_NUMBER, CLUSTER(wait_replicas), 0, 64, false,
 	  "How many Redis replicas must acknowledge a write (WAIT) before it counts." } },
+	{ "no", "redis",
+	  { "weak_durability", NULL, SET_YES_NO, CLUSTER(weak_durability), 0, 1, false,
+	  "Accept a Redis without appendonly, whose crash loses delivered events. Otherwise\n"
+	  "its events are held." } },
 	{ "", "redis",
 	  { "barrier_tags", NULL, SET_WORDS, CLUSTER(barrier_tags), 0, 0, false,
 	  "The hash tags, separated by spaces, of barriers in this Redis. The relay answers\n"

@@ -34,23 +34,37 @@
  * proves that markers can be written before the entry is added, and does not hide an
  * entry that was refused.
  */
-static const char script[] =
-	"if ARGV[2] ~= '' then\n"
-	"  local now = redis.call('TIME')\n"
-	"  if now[1] * 1000 + now[2] / 1000 > tonumber(ARGV[2]) then\n"
-	"    return redis.error_reply('LATE the delivery reached Redis after its deadline')\n"
-	"  end\n"
+#define APPEND                                                                                 \
+	"if ARGV[2] ~= '' then\n"                                                              \
+	"  local now = redis.call('TIME')\n"                                                   \
+	"  if now[1] * 1000 + now[2] / 1000 > tonumber(ARGV[2]) then\n"                        \
+	"    return redis.error_reply('LATE the delivery reached Redis after its deadline')\n" \
+	"  end\n"                                                                              \
+	"end\n"                                                                                \
+	"local id = ''\n"                                                                      \
+	"if not redis.call('SET', KEYS[1], '', 'PX', ARGV[1], 'NX') then\n"                    \
+	"  id = redis.call('GET', KEYS[1])\n"                                                  \
+	"end\n"                                                                                \
+	"if id == '' then\n"                                                                   \
+	"  id = redis.pcall('XADD', KEYS[2], '*', unpack(ARGV, 3))\n"                          \
+	"  if type(id) == 'table' then return id end\n"                                        \
+	"end\n"                                                                                \
+	"redis.call('SET', KEYS[1], id, 'PX', ARGV[1])\n"                                      \
+	"return id\n"
+
+/* It runs with each delivery, because every node, and each new master, has its own settings. */
+#define REQUIRE_AOF                                                            \
+	"local info = redis.pcall('INFO', 'persistence')\n"                    \
+	"if type(info) ~= 'string' then\n"                                     \
+	"  return redis.error_reply('NOAOF " REDIS_HIDDEN_AOF "')\n"           \
+	"elseif not string.find(info, 'aof_enabled:1', 1, true) then\n"        \
+	"  return redis.error_reply('NOAOF " REDIS_NO_AOF "')\n"               \
 	"end\n"
-	"local id = ''\n"
-	"if not redis.call('SET', KEYS[1], '', 'PX', ARGV[1], 'NX') then\n"
-	"  id = redis.call('GET', KEYS[1])\n"
-	"end\n"
-	"if id == '' then\n"
-	"  id = redis.pcall('XADD', KEYS[2], '*', unpack(ARGV, 3))\n"
-	"  if type(id) == 'table' then return id end\n"
-	"end\n"
-	"redis.call('SET', KEYS[1], id, 'PX', ARGV[1])\n"
-	"return id\n";
+
+static const char *script_of(const struct cluster_config *c)
+{
+	return c->weak_durability ? APPEND : REQUIRE_AOF APPEND;
+}
 
 struct broker {
 	const struct cluster_config *c;
@@ -273,7 +287,7 @@ static int redis_check(const struct cluster_config *c, int *line,
 
 static int probe_section(const struct cluster_config *c, struct buf *why)
 {
-	return redis_probe(c, script, why);
+	return redis_probe(c, script_of(c), why);
 }
 
 static void redis_free(struct broker *b)
@@ -289,7 +303,7 @@ static int redis_open(struct broker **out, const struct cluster_config *c,
 		      struct buf *why)
 {
 	struct broker *b = mem_alloc(&mem_heap, sizeof *b);
-	struct redis_client_setup setup = { .script = script,
+	struct redis_client_setup setup = { .script = script_of(c),
 					    .eager = true,
 					    .report = log_connection,
 					    .ctx = b };

@@ -65,6 +65,25 @@ static int probe_stream(struct redis_client *client, const char *stream,
 	return rc;
 }
 
+static int probe_persistence(struct redis_client *client, const char *stream,
+			     struct buf *why)
+{
+	static const char *const info[] = { "INFO", "persistence", NULL };
+	const char *problem = NULL;
+	struct buf says;
+
+	buf_init(&says, &mem_heap);
+	if (!try_command(client, stream, info, &says))
+		problem = REDIS_HIDDEN_AOF;
+	else if (!strstr(buf_text(&says), "aof_enabled:1"))
+		problem = REDIS_NO_AOF;
+	if (problem)
+		buf_printf(why, "events for %s would be held: %s", stream,
+			   problem);
+	buf_fini(&says);
+	return problem ? E_IO : OK;
+}
+
 /* The check script writes with either answer, so this runs its commands on a key that
  * stays missing. */
 static int probe_barrier(struct redis_client *client, struct buf *why)
@@ -97,8 +116,11 @@ int redis_probe(const struct cluster_config *c, const char *script,
 
 	if (rc == OK)
 		rc = redis_client_new(&client, &setup, why);
-	for (size_t i = 0; i < c->n_topics && rc == OK; i++)
+	for (size_t i = 0; i < c->n_topics && rc == OK; i++) {
 		rc = probe_stream(client, c->topics[i], why);
+		if (rc == OK && !c->weak_durability)
+			rc = probe_persistence(client, c->topics[i], why);
+	}
 	if (rc == OK && *c->barrier_tags)
 		rc = probe_barrier(client, why);
 	redis_client_free(client);

@@ -7,6 +7,14 @@
 
 struct cluster_config;
 
+/* Why events are held, unless the section has weak_durability. They go into Lua strings. */
+#define REDIS_ACCEPT_LOSS                                                      \
+	"or accept that loss with weak_durability = yes in this section of the relay"
+#define REDIS_NO_AOF                                                           \
+	"a crash of Redis would lose events; set appendonly yes in Redis, " REDIS_ACCEPT_LOSS
+#define REDIS_HIDDEN_AOF                                                       \
+	"Redis does not tell whether a crash would lose events; allow the command INFO, " REDIS_ACCEPT_LOSS
+
 struct redis_settings {
 	struct redis_options options;
 	struct buf password, sentinel_password;

@@ -4,6 +4,7 @@ import base64
 import os
 import re
 import time
+from typing import Any
 
 from world import DROPPED, Redis, barrier_key, check, main, until
 
@@ -98,13 +99,38 @@ def the_documented_rights_are_enough(w):
     check("only the other stream was denied", denied == {"other"}, denied)
 
 
-def the_rights_that_0_2_0_needed_are_enough(w):
+def the_rights_that_0_2_0_needed_are_enough_with_weak_durability(w):
     redis = Redis(w, "user old on >secret ~s ~treaty:* +script|load +evalsha +get +set +xadd")
-    relay = w.relay(
-        f"address = {redis.address}", "topics = s", "user = old", f"password_file = {w.write('password', 'secret')}"
+    section = (
+        f"address = {redis.address}",
+        "topics = s",
+        "user = old",
+        f"password_file = {w.write('password', 'secret')}",
     )
-    w.deliver("s", 1)
+    holding = w.relay(*section)
+    xid = w.send("s", 1)["xid"]
+    w.tells(xid, "allow the command INFO")
+    holding.kill()
+    relay = w.relay(*section, "weak_durability = yes")
+    w.ends(xid, "Committed")
     relay.says("allow the relay's user the command TIME")
+    check("it arrived", redis.numbers("s") == [1])
+
+
+def events_wait_until_redis_persists_them(w: Any) -> None:
+    redis = Redis(w, "appendonly no")
+    section = f"address = {redis.address}", "topics = s"
+    refused = w.check_config(*section, connect=True)
+    check("the check names both remedies", re.search("appendonly yes.*weak_durability", refused.stderr), refused)
+    check(
+        "it accepts the loss by name", w.check_config(*section, "weak_durability = yes", connect=True).returncode == 0
+    )
+    w.relay(*section)
+    xid = w.send("s", 1)["xid"]
+    w.tells(xid, "set appendonly yes in Redis, or accept that loss with weak_durability = yes")
+    check("nothing was written", redis("DBSIZE") == 0)
+    redis("CONFIG", "SET", "appendonly", "yes")
+    w.ends(xid, "Committed")
     check("it arrived", redis.numbers("s") == [1])
 
 
@@ -189,7 +215,8 @@ if __name__ == "__main__":
             the_markers_of_0_2_0_prevent_duplicates,
             redis_rejects_a_delivery_after_its_deadline,
             the_documented_rights_are_enough,
-            the_rights_that_0_2_0_needed_are_enough,
+            the_rights_that_0_2_0_needed_are_enough_with_weak_durability,
+            events_wait_until_redis_persists_them,
             unrelated_servers_are_not_taken_for_a_cluster,
             tls_is_never_dropped_silently,
             check_config_tries_the_section_and_writes_nothing,

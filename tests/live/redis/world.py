@@ -48,7 +48,7 @@ class Redis(Child):
         self.address = f"127.0.0.1:{self.port}"
         self.cli = ["redis-cli", "-2", "--json", "-p", str(self.port), *world.cli_flags]
         listen = ["port 0", f"tls-port {self.port}"] if world.tls else [f"port {self.port}"]
-        data = [] if sentinel else ['save ""', "repl-diskless-sync-delay 0"]
+        data = [] if sentinel else ['save ""', "appendonly yes", "appendfsync no", "repl-diskless-sync-delay 0"]
         config = world.write(
             f"redis-{self.port}.conf",
             "\n".join(

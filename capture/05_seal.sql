@@ -219,7 +219,12 @@ BEGIN
   INSERT INTO treaty_at.branch (xid, local_xact, image_bytes, sealed, tables)
   VALUES (me, pg_current_xact_id(), n_bytes, sealed, tables);
 
-  -- 4. Phase two takes this lock exclusively, so it cannot overtake our COMMIT.
+  -- 4. A crash must not lose one branch of a committed transaction.
+  IF current_setting('synchronous_commit') = 'off' THEN
+    ignored := set_config('synchronous_commit', 'on', true);
+  END IF;
+
+  -- 5. Phase two takes this lock exclusively, so it cannot overtake our COMMIT.
   IF NOT pg_try_advisory_xact_lock_shared(treaty_at.seal_lock(), hashtext(me)) THEN
     PERFORM treaty_at.await_seal_lock(me, shared => true);
   END IF;

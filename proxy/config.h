@@ -50,7 +50,7 @@ struct proxy_config {
 
 	struct treaty_at_options at; /* complete after proxy_config_load() */
 	uint64_t undo_keep_ms;
-	bool create_undo_table;
+	bool create_undo_table, weak_durability;
 	const char *undo_columns;
 	const char *version_columns, *data_columns, *safe_tables;
 	const char *triggers, *unprotected;

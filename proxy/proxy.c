@@ -282,6 +282,7 @@ int proxy_open_agent(struct proxy *p, struct buf *why)
 	o.version_columns = c->version_columns;
 	o.data_columns = c->data_columns;
 	o.safe_tables = c->safe_tables;
+	o.weak_durability = c->weak_durability;
 	if (o.requests_max < 2 * c->connections_max)
 		o.requests_max = (uint32_t)(2 * c->connections_max);
 	rc = treaty_open(&p->agent, &o);

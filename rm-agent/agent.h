@@ -111,6 +111,8 @@ bool agent_coordinator(struct treaty *t, char *out);
 bool agent_joins_seata(const struct treaty *t);
 /* treaty_options.no_wait_reads */
 bool agent_no_wait_reads(const struct treaty *t);
+/* treaty_options.weak_durability */
+bool agent_weak_durability(const struct treaty *t);
 /* The options of these names; each may be NULL. They live as long as handlers can run. */
 struct agent_lists {
 	const char *undo_columns, *version_columns, *data_columns, *safe_tables;

@@ -860,6 +860,11 @@ bool agent_no_wait_reads(const struct treaty *t)
 	return t && t->agent && t->agent->options.no_wait_reads;
 }
 
+bool agent_weak_durability(const struct treaty *t)
+{
+	return t && t->agent && t->agent->options.weak_durability;
+}
+
 bool agent_joins_seata(const struct treaty *t)
 {
 	return t && t->agent && t->agent->seata;

@@ -14,6 +14,13 @@
 	"CASE current_setting('transaction_isolation') WHEN 'read committed' " \
 	"THEN true ELSE (SELECT true FROM ^ FOR SHARE) END"
 
+/* Of PostgreSQL: the time in UTC. It also makes the commit wait for the disk, because a crash
+ * must not lose one branch of a committed transaction. */
+#define FLUSHED_NOW                                                            \
+	"now() AT TIME ZONE CASE "                                             \
+	"WHEN current_setting('synchronous_commit') <> 'off' THEN 'UTC' "      \
+	"WHEN set_config('synchronous_commit', 'on', true) = 'on' THEN 'UTC' END"
+
 static const char *const postgres[UNDO_LOG_TEXTS] = {
 	[UNDO_LOG_CREATE] = "CREATE TABLE IF NOT EXISTS @ ("
 			    "branch_id bigint NOT NULL, "
@@ -30,15 +37,15 @@ static const char *const postgres[UNDO_LOG_TEXTS] = {
 	[UNDO_LOG_INSERT] =
 		"INSERT INTO @ (xid, branch_id, part, context, rollback_info, "
 		"log_status, log_created, log_modified) VALUES (%varchar , "
-		"%bigint , %integer , %varchar , %bytea , %integer , "
-		"now() AT TIME ZONE 'UTC', now() AT TIME ZONE 'UTC')",
+		"%bigint , %integer , %varchar , %bytea , %integer , " FLUSHED_NOW
+		", now() AT TIME ZONE 'UTC')",
 	[UNDO_LOG_INSERT_AT_HOME] =
 		"INSERT INTO @ (xid, branch_id, part, context, rollback_info, "
 		"log_status, log_created, log_modified) VALUES ("
 		"(SELECT %varchar FROM ^ WHERE coordinator = %varchar "
 		"AND " LOCKS_ROW "), "
-		"%bigint , %integer , %varchar , %bytea , %integer , "
-		"now() AT TIME ZONE 'UTC', now() AT TIME ZONE 'UTC')",
+		"%bigint , %integer , %varchar , %bytea , %integer , " FLUSHED_NOW
+		", now() AT TIME ZONE 'UTC')",
 	[UNDO_LOG_INSERT_MADE] =
 		"INSERT INTO @ (xid, branch_id, part, context, rollback_info, "
 		"log_status, log_created, log_modified) SELECT "
@@ -47,8 +54,8 @@ static const char *const postgres[UNDO_LOG_TEXTS] = {
 		"xid = $1::varchar AND branch_id > $3::bigint)), %bigint , 1, "
 		"'serializer=treaty-json/4&compressorType=NONE&part=1/1', "
 		"convert_to('" RECORD_MADE_LINE "' || "
-		"encode(sha256(body), 'hex') || chr(10), 'UTF8') || body, 0, "
-		"now() AT TIME ZONE 'UTC', now() AT TIME ZONE 'UTC' "
+		"encode(sha256(body), 'hex') || chr(10), 'UTF8') || body, 0, " FLUSHED_NOW
+		", now() AT TIME ZONE 'UTC' "
 		"FROM treaty_record",
 	[UNDO_LOG_SELECT] =
 		"SELECT part, context, rollback_info, log_status, log_created, "

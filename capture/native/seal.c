@@ -9,6 +9,7 @@
 #include "capture/native/store.h"
 
 #include <access/heapam.h>
+#include <access/xact.h>
 #include <access/xlog.h>
 #include <catalog/partition.h>
 #include <catalog/pg_event_trigger.h>
@@ -422,5 +423,7 @@ const char *branch_seal(const char *xid)
 	if (!is_sealed)
 		return NULL;
 	setting_set_local("treaty.branch", "sealed");
+	if (seal->tables && synchronous_commit == SYNCHRONOUS_COMMIT_OFF)
+		setting_set_local("synchronous_commit", "on");
 	return seal->tables ? describe_branch(seal) : "";
 }

@@ -289,6 +289,7 @@ const char *at_desk_undo_columns;
 struct at_link at_desk_link(struct at_desk *d)
 {
 	return (struct at_link){ .ctx = d,
+				 .weak_durability = true,
 				 .current = current,
 				 .serial = serial,
 				 .xid = xid,

@@ -56,7 +56,8 @@ void proxy_side_open(struct proxy_side *s, enum dialect dialect,
 {
 	/* Nobody gives up a lock while another one waits. */
 	const char *const flags[] = { "--lock-wait=1ms", "--retries=1",
-				      "--retry-for=1ms", NULL };
+				      "--retry-for=1ms",
+				      "--weak-durability=yes", NULL };
 
 	proxy_side_open_coordinator(s);
 	s->dialect = dialect;

@@ -400,6 +400,7 @@ static void watch_tables(struct at_resource *r, struct duty *duty,
 		return;
 	db = resource_take(r, &error, &rc);
 	if (db) {
+		durability_watch(r, db);
 		rc = undo_table_watch(r, db);
 		resource_give(r, db);
 	} else {

@@ -96,6 +96,7 @@ struct at_link at_link_to(struct treaty *t)
 		.coordinator = coordinator,
 		.status = status,
 		.seata = agent_joins_seata(t),
+		.weak_durability = agent_weak_durability(t),
 		.undo_columns = agent_lists(t).undo_columns,
 		.version_columns = agent_lists(t).version_columns,
 		.data_columns = agent_lists(t).data_columns,

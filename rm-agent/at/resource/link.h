@@ -61,6 +61,7 @@ struct at_link {
 	/* It is a cluster of Seata's: any of its servers may have given out an
 	 * xid, and services with Seata's client may write the same database. */
 	bool seata;
+	bool weak_durability; /* agent_weak_durability() */
 	/* agent_lists() */
 	const char *undo_columns, *version_columns, *data_columns, *safe_tables;
 	int (*offer)(void *ctx, struct bytes resource,

@@ -460,6 +460,8 @@ static int set_up(struct at_resource *r, struct db *db)
 		rc = identify(r, own);
 	if (rc == OK && !r->only_capture)
 		home_set_up(r, own);
+	if (rc == OK)
+		durability_watch(r, own);
 	resource_give(r, own);
 	if (rc == OK)
 		(void)capture_state_of(r, true);

@@ -56,6 +56,7 @@ struct at_resource {
 	atomic_bool only_capture;    /* there is no undo table for the parser */
 	atomic_bool delegates;       /* at_resource_delegates() */
 	atomic_bool tables_suspect;  /* check them before the next write */
+	atomic_bool is_durable;      /* durability.c; when last seen */
 	_Atomic uint64_t generation; /* of the undo table; 0: none */
 	/* The server instance that .generation was read from. */
 	_Atomic uint64_t generation_instance;
@@ -123,6 +124,11 @@ MUST_CHECK int undo_table_restore(struct at_resource *r, struct db *db,
 				  bool needed);
 /* The same in the background, where no write needs them yet. */
 MUST_CHECK int undo_table_watch(struct at_resource *r, struct db *db);
+
+/* ---- durability.c ---- */
+
+/* Reads the server's settings again. A failure leaves the last verdict. */
+void durability_watch(struct at_resource *r, struct db *db);
 
 /* ---- generation.c ---- */
 

@@ -200,8 +200,13 @@ int local_register(struct treaty_at *at, struct treaty_tx *tx, uint64_t wait_ms,
 {
 	struct record *r = &at->local.record;
 	struct bytes xid;
-	int rc = enlist(at, tx, wait_ms, branch, c);
+	int rc = local_has_changes(&at->local)
+			 ? at_resource_check_durability(at->resource)
+			 : OK;
 
+	if (rc != OK)
+		return at_fail_agent(at, rc);
+	rc = enlist(at, tx, wait_ms, branch, c);
 	if (rc != OK)
 		return rc;
 	/* A deferred transaction has its xid only now. */

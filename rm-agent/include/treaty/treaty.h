@@ -212,6 +212,11 @@ struct treaty_options {
 	 * off for new connections. With Seata's server, wrapping needs it. */
 	bool no_wait_reads;
 
+	/* AT mode on MySQL and MariaDB: accept innodb_flush_log_at_trx_commit and
+	 * sync_binlog other than 1, with which a crash of the server can lose a
+	 * branch of a committed transaction. Otherwise new branches are refused. */
+	bool weak_durability;
+
 	/* AT mode with the parser refuses a write that adds 1 to a column named
 	 * version or version_id, unless version_columns or this list has it.
 	 * A rollback restores these. The form is that of version_columns. */

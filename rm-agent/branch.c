@@ -275,6 +275,7 @@ int agent_register(struct treaty_tx *tx, const struct agent_branch *branch,
 	if (branch->mode != MODE_AT)
 		note_registration(tx, branch, rc);
 	tx->has_branch = tx->has_branch || rc == OK;
+	tx->has_xa_branch |= rc == OK && branch->mode == MODE_XA;
 	handle_leave(tx->t);
 	return rc;
 }

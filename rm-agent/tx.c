@@ -1,6 +1,7 @@
 #include "rm-agent/tx.h"
 
 #include "base/log.h"
+#include "base/wire/xa_gid.h"
 #include "rm-agent/call.h"
 #include "rm-agent/calls/scope.h"
 #include "rm-agent/calls/work_key.h"
@@ -405,6 +406,12 @@ static int answered(struct treaty_tx *tx, enum ask ask, const struct call *c)
 				  "status %s, which decides nothing",
 				  verb, tx->xid,
 				  gtx_status_name((int)c->reply.status));
+	if (o == OUTCOME_COMMIT && tx->status != GTX_COMMITTED && text.len > 0)
+		LOG_WARN(
+			"a commit returns before its XA branches have finished",
+			LOG_S("xid", tx->xid),
+			LOG_S("status", gtx_status_name(tx->status)),
+			LOG_B("why", text));
 	if ((o == OUTCOME_COMMIT) == (ask == ASK_COMMIT))
 		return OK;
 	return agent_fail(ask == ASK_COMMIT ? E_ROLLED_BACK : E_STATE,
@@ -437,7 +444,11 @@ static int ask(struct treaty_tx *tx, enum ask ask, const char *reason)
 			ask == ASK_COMMIT ? tx->scope : NULL, receipts),
 	};
 	struct call c = { .handlers = true };
-	int rc = call_wait(tx->t, &m, o->request_timeout_ms + m.wait_ms,
+	const bool awaits_xa =
+		ask == ASK_COMMIT && tx->has_xa_branch && m.wait_ms == 0;
+	int rc = call_wait(tx->t, &m,
+			   o->request_timeout_ms +
+				   (awaits_xa ? XA_COMMIT_WAIT_MS : m.wait_ms),
 			   ask == ASK_COMMIT ? "commit" : "rollback", &c);
 
 	if (rc == OK)

@@ -50,7 +50,8 @@ struct treaty_tx {
 	unsigned open; /* branches that must be ended before a commit */
 	bool doomed;   /* a branch has voted no: it may only be rolled back */
 	bool no_wait; /* its undo may need the rows of an open local transaction */
-	bool has_branch; /* one was registered through this handle */
+	bool has_branch;    /* one was registered through this handle */
+	bool has_xa_branch; /* likewise */
 	/* The coordinator will never know it: a restart or a restore has lost it. */
 	bool other_life;
 	_Atomic uint64_t bound;  /* number of the thread; 0: none */

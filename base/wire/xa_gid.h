@@ -23,6 +23,16 @@
 #define XA_BQUAL_MAX 41  /* two u64 and a dot */
 #define XA_TEXT_MAX  200 /* PostgreSQL's limit, with the NUL */
 
+/* A database's XA resource id is its AT resource id after this. */
+#define XA_PREFIX "xa:"
+
+/* How long treatyd's reply to a commit waits for XA branches, unless the request has a wait. */
+#define XA_COMMIT_WAIT_MS 3000
+
+/* How a branch's error starts if an agent cannot finish it for its program. The doctor looks for it. */
+#define XA_STAND_IN_FAILS                                                      \
+	"its program has gone, and the agent cannot finish it: "
+
 struct xa_gid {
 	char gtrid[XA_PART_MAX + 1];
 	char bqual[XA_BQUAL_MAX + 1];

@@ -4,6 +4,7 @@
 #include "base/os/clock.h"
 #include "base/os/thread.h"
 #include "base/wire/capture.h"
+#include "base/wire/xa_gid.h"
 #include "rm-agent/call.h"
 
 #include <inttypes.h>
@@ -21,8 +22,6 @@
 #define RIVAL_CONFIRMED_MS 15000
 /* A possible copy yields to its original, if that comes back within this time. */
 #define PROBATION_MS 3600000
-
-#define XA_PREFIX "xa:"
 
 enum tenure {
 	TENURE_HOLDER,

@@ -1,5 +1,6 @@
 #include "tc/core/answer.h"
 
+#include "base/wire/xa_gid.h"
 #include "tc/core/operation.h"
 
 #include <inttypes.h>
@@ -117,6 +118,19 @@ static struct bytes say(struct fx *fx, const struct answer *a,
 	}
 }
 
+static bool has_open_xa(const struct gtx *g)
+{
+	if (!g)
+		return false;
+	LIST_EACH(node, &g->branches) {
+		const struct branch *b = branch_at(node);
+
+		if (b->mode == MODE_XA && !branch_finished(b->status))
+			return true;
+	}
+	return false;
+}
+
 static int emit(struct core *c, const struct answer *a)
 {
 	struct fx *fx = &c->fx;
@@ -152,7 +166,10 @@ static int emit(struct core *c, const struct answer *a)
 	r.key = fx_copy(fx, a->key);
 	r.name = fx_copy(fx, a->name);
 	r.version = fx_copy(fx, a->version);
-	r.text = say(fx, a, &r);
+	r.text =
+		a->awaits_xa && has_open_xa(gtx_find(c, a->gtx))
+			? BYTES("phase two goes on, so reads do not see the rows of an XA branch yet")
+			: say(fx, a, &r);
 	fx_add(fx, FX_REPLY)->reply = r;
 	return fx_ok(fx) ? OK : E_NOMEM;
 }
@@ -208,8 +225,26 @@ static int stage(struct core *c, const struct answer *a, uint64_t rests_on,
 	return OK;
 }
 
-int answer_stage(struct core *c, const struct answer *a, uint64_t rests_on,
-		 uint64_t until_ms, struct ask **out)
+/* A prepared branch is invisible, so its program would read the rows from before its own
+ * commit. The time counts from the decision, so that a repeated commit gets its answer. */
+static uint64_t await_xa(const struct core *c, struct answer *a)
+{
+	const struct gtx *g = a->type == RQ_COMMIT && a->err == OK
+				      ? gtx_find(c, a->gtx)
+				      : NULL;
+	uint64_t until_ms;
+
+	if (!has_open_xa(g))
+		return 0;
+	a->awaits_xa = true;
+	until_ms = (g->status == GTX_BEGIN ? c->now_ms : g->decided_ms) +
+		   XA_COMMIT_WAIT_MS;
+	return until_ms > c->now_ms ? until_ms : 0;
+}
+
+static int note_and_stage(struct core *c, const struct answer *a,
+			  uint64_t rests_on, uint64_t until_ms,
+			  struct ask **out)
 {
 	struct answer full = *a;
 	int rc;
@@ -221,6 +256,16 @@ int answer_stage(struct core *c, const struct answer *a, uint64_t rests_on,
 		return stage(c, a, rests_on, until_ms, out);
 	rc = operation_note(c, &full, &rests_on);
 	return rc == OK ? stage(c, &full, rests_on, 0, out) : rc;
+}
+
+int answer_stage(struct core *c, const struct answer *a, uint64_t rests_on,
+		 uint64_t until_ms, struct ask **out)
+{
+	struct answer full = *a;
+
+	if (until_ms == 0 && !c->operation)
+		until_ms = await_xa(c, &full);
+	return note_and_stage(c, &full, rests_on, until_ms, out);
 }
 
 void answer_commit(struct core *c, struct ask *ask)
@@ -243,7 +288,7 @@ void answer_discard(struct core *c, struct ask *ask)
 int answer_give(struct core *c, const struct answer *a, uint64_t rests_on)
 {
 	struct ask *ask;
-	int rc = answer_stage(c, a, rests_on, 0, &ask);
+	int rc = note_and_stage(c, a, rests_on, 0, &ask);
 
 	if (rc == OK)
 		answer_commit(c, ask);
@@ -296,6 +341,7 @@ static bool ask_waits(const struct core *c, const struct gtx *g,
 		      const struct ask *ask)
 {
 	return ask->until_ms > c->now_ms &&
+	       (!ask->answer.awaits_xa || has_open_xa(g)) &&
 	       (!ask->answer.skip_retries || has_first_attempt(g));
 }
 
@@ -337,6 +383,16 @@ void asks_release(struct core *c, struct gtx *g, enum gtx_status status)
 	LIST_EACH(node, &g->asks)
 		ask_release(c, g, CONTAINER_OF(node, struct ask, of_gtx),
 			    status);
+}
+
+void asks_review(struct core *c, struct gtx *g)
+{
+	LIST_EACH(node, &g->asks) {
+		struct ask *ask = CONTAINER_OF(node, struct ask, of_gtx);
+
+		if (ask->answer.awaits_xa && !has_open_xa(g))
+			ask_release(c, g, ask, gtx_shown(g));
+	}
 }
 
 void asks_discard(struct core *c, struct gtx *g)

@@ -13,7 +13,7 @@ struct answer answer_about(const struct request *rq, int err,
 			   const struct gtx *g);
 /* Give it now if every row up to rests_on is durable and until_ms is 0; else
  * *out is to be committed. OK or E_NOMEM (then the effects are undone by the
- * caller). */
+ * caller). A commit without until_ms still waits for its XA branches. */
 MUST_CHECK int answer_stage(struct core *c, const struct answer *a,
 			    uint64_t rests_on, uint64_t until_ms,
 			    struct ask **out);
@@ -36,6 +36,8 @@ void asks_discard(struct core *c, struct gtx *g);
 /* What is to be told, as soon as what it rests on is durable, to those who wait
  * for a transaction's phase two. */
 void asks_release(struct core *c, struct gtx *g, enum gtx_status status);
+/* A branch has finished. Releases the commits that waited only for XA branches, if none is left. */
+void asks_review(struct core *c, struct gtx *g);
 
 /* Its row is durable. Wait for phase two, or answer now. */
 void keep_ask(struct core *c, struct ask *ask);

@@ -87,6 +87,7 @@ struct answer {
 	bool is_full;      /* with E_LIMIT: other work uses up the capacity */
 	bool operated;     /* with the revision of when it leaves */
 	bool skip_retries; /* as in the request */
+	bool awaits_xa;    /* of phase two, it waits only for XA branches */
 };
 
 /* An answer that has to wait. */

@@ -157,7 +157,8 @@ struct treaty_options {
 	 * where nothing else is said. */
 	uint32_t lock_wait_ms; /* 10 000 */
 	/* How long commit and rollback wait for the second phase; they return
-	 * when the outcome is certain even if it still runs. */
+	 * when the outcome is certain even if it still runs. With 0, a commit
+	 * waits only for XA branches, and for 3 s at most. */
 	uint32_t commit_wait_ms;   /* 0 */
 	uint32_t rollback_wait_ms; /* 3 000 */
 	/* treaty_close() waits that long for calls and handlers to end. */
@@ -421,6 +422,9 @@ TREATY_API int treaty_join(struct treaty *t, const char *xid,
 
 /*
  * Commit. The thread's binding ends unless the call was refused as misuse.
+ *
+ * It waits up to 3 s for XA branches, so that later reads see their rows. If that
+ * time runs out, it logs a warning, and treaty_tx_status() is not Committed yet.
  *
  * TREATY_OK             committed: it will be in every branch, whatever happens
  * TREATY_E_ROLLED_BACK  it is (or is being) rolled back; the text says why,

@@ -288,7 +288,7 @@ static void test_what_is_done_is_counted_no_more(void **state)
 
 	desk_peer(d, 1, "app", "i1", "R");
 	branch = desk_register(d, xid, 1, MODE_XA, "R", "");
-	end(d, xid, true);
+	desk_ask_end(d, xid, true, 0);
 	desk_done(d, desk_command(d, branch), BRANCH_COMMITTED, "");
 	c = census(d, UINT64_MAX);
 	assert_int_equal(c.agents, 1);

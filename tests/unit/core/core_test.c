@@ -6,6 +6,7 @@
 #include <cmocka.h>
 
 #include "base/buf.h"
+#include "base/bytes.h"
 #include "tests/fakes/desk.h"
 
 static int setup(void **state)
@@ -286,6 +287,48 @@ static void test_a_commit_waits_as_long_as_it_wants(void **state)
 	assert_int_equal(desk_reply(d, two)->status, GTX_COMMIT_FAILED);
 	two = desk_ask_end(d, xid, true, 3000); /* hung: nothing to wait for */
 	assert_int_equal(desk_reply(d, two)->status, GTX_COMMIT_FAILED);
+}
+
+static void test_a_commit_waits_for_its_xa_branches_alone(void **state)
+{
+	struct desk *d = *state;
+	struct bytes xid = desk_begin(d);
+	uint64_t first = desk_register(d, xid, 1, MODE_XA, "R", "");
+	uint64_t second = desk_register(d, xid, 1, MODE_XA, "R", "");
+	uint64_t id;
+
+	(void)desk_register(d, xid, 1, MODE_TCC, "R", "");
+	id = desk_ask_end(d, xid, true, 0);
+	desk_done(d, desk_command(d, first), BRANCH_COMMITTED, "");
+	assert_null(desk_find_reply(d, id));
+	desk_done(d, desk_command(d, second), BRANCH_COMMITTED, "");
+	assert_int_equal(desk_reply(d, id)->status, GTX_COMMITTING);
+	assert_int_equal(desk_reply(d, id)->text.len, 0);
+}
+
+static void test_the_wait_for_xa_ends_three_seconds_after_the_decision(
+	void **state)
+{
+	struct desk *d = *state;
+	struct bytes xid = desk_begin(d);
+	uint64_t ids[3];
+
+	(void)desk_register(d, xid, 1, MODE_XA, "R", "");
+	ids[0] = desk_ask_end(d, xid, true, 0);
+	desk_pass(d, 2999);
+	ids[1] = desk_ask_end(d, xid, true, 0);
+	assert_null(desk_find_reply(d, ids[0]));
+	assert_null(desk_find_reply(d, ids[1]));
+	desk_pass(d, 1);
+	ids[2] = desk_ask_end(d, xid, true, 0);
+	for (size_t i = 0; i < ARRAY_LEN(ids); i++) {
+		const struct reply *r = desk_reply(d, ids[i]);
+
+		assert_int_equal(r->err, OK);
+		assert_int_equal(r->status, GTX_COMMITTING);
+		assert_true(
+			bytes_has_prefix(r->text, BYTES("phase two goes on")));
+	}
 }
 
 static void test_a_time_out_rolls_back(void **state)
@@ -868,6 +911,8 @@ int main(void)
 		T(test_a_branch_is_the_same_after_a_restart),
 		T(test_a_branch_comes_only_in_begin),
 		T(test_a_commit_waits_as_long_as_it_wants),
+		T(test_a_commit_waits_for_its_xa_branches_alone),
+		T(test_the_wait_for_xa_ends_three_seconds_after_the_decision),
 		T(test_a_time_out_rolls_back),
 		T(test_no_commit_waits_longer_than_allowed),
 		T(test_the_time_starts_anew_after_a_restart),

@@ -4,6 +4,7 @@
 #include "base/log.h"
 #include "base/os/clock.h"
 #include "rm-agent/at/resource/resource.h"
+#include "rm-agent/xa/stand_in.h"
 
 #include <poll.h>
 
@@ -51,6 +52,12 @@ int phase_two_serve(struct proxy *p, struct buf *why)
 		options.resource = resource_of(p, i);
 		rc = at_resource_serve(p->agent, d->url.dsn, &options,
 				       &d->resource);
+		if (rc == TREATY_OK) {
+			rc = xa_stand_in(p->agent, at_resource_id(d->resource),
+					 d->url.dsn);
+			if (rc == E_STATE) /* two URLs lead to one database */
+				rc = OK;
+		}
 		if (rc == TREATY_OK) {
 			atomic_store(&d->served, true);
 			LOG_INFO("serving phase two",

@@ -3,7 +3,8 @@
 
 /*
  * Starts phase two for the proxy's databases. The agent then commits and undoes
- * their branches, whichever process made them. Until a database is served, no
+ * their branches, whichever process made them, also the XA branches of a program that
+ * has gone. Until a database is served, no
  * statement runs in an xid there.
  */
 

@@ -66,6 +66,9 @@ static int tell(struct treaty *t)
 		const struct resource *s =
 			CONTAINER_OF(n, struct resource, node);
 
+		/* See xa/stand_in.h. */
+		if (s->handler.withheld && s->mode == MODE_XA)
+			session_stand_in(t->agent->session);
 		if (s->handler.withheld)
 			continue;
 		ids[i++] = bytes_of(s->id);

@@ -45,6 +45,7 @@ struct session {
 	struct buf ping;
 	uint64_t hello_id;
 	uint64_t last_id;
+	bool stands_in;
 	bool say_hello;
 	bool say_answer; /* to the challenge, once the hello has left */
 	bool say_ping;
@@ -107,6 +108,7 @@ static int make_hello(struct session *s, const struct bytes *ids, size_t n,
 		.level = LEVEL_OURS,
 		.text = bytes_of(s->problem),
 		.sql = databases,
+		.existed = s->stands_in,
 		.signs = proof_wanted(&s->proof),
 		.list = ids,
 		.n_list = n,
@@ -322,6 +324,11 @@ int session_named_resources(struct session *s, const struct bytes *ids,
 	s->consumes = has_consumer(ids, n);
 	move(s, SESSION_EV_RESOURCES, now_ms);
 	return OK;
+}
+
+void session_stand_in(struct session *s)
+{
+	s->stands_in = true;
 }
 
 bool session_set_problem(struct session *s, const char *text)

@@ -128,6 +128,9 @@ MUST_CHECK int session_resources(struct session *s, const struct bytes *ids,
 MUST_CHECK int session_named_resources(struct session *s,
 				       const struct bytes *ids, size_t n,
 				       struct bytes databases, uint64_t now_ms);
+/* From the next session_resources(), hellos ask for the XA branches of programs that have gone. */
+void session_stand_in(struct session *s);
+
 /* Sets the problem ("": none) that hellos report from the next session_resources()
  * on. Returns false if the text is unchanged. */
 bool session_set_problem(struct session *s, const char *text);

@@ -110,8 +110,14 @@ static enum branch_status of_a_living(const struct finishing *f, struct db *db)
 {
 	const struct xa_server *s = f->r->server;
 	bool is_listed = false;
-	int rc = s->listed(db, f->gid, &is_listed);
+	int rc;
 
+	if (f->r->stands_in) {
+		buf_printf(f->why, XA_SESSION_LIVES "%u",
+			   (unsigned)f->gid->session);
+		return later(f);
+	}
+	rc = s->listed(db, f->gid, &is_listed);
 	if (rc == OK && is_listed && f->attempt >= EVICT_ATTEMPT)
 		rc = s->evict(db, f->gid->session);
 	if (rc != OK)
@@ -181,7 +187,8 @@ static bool committed_at_once(const struct finishing *f)
 	bool proven = false;
 	int rc;
 
-	if (!f->commit || f->attempt != 1 || f->r->server->pinned)
+	if (!f->commit || f->attempt != 1 || f->r->server->pinned ||
+	    f->r->stands_in)
 		return false;
 	db = xa_take(f->r, &error, &rc);
 	if (!db)
@@ -213,10 +220,15 @@ static enum branch_status elsewhere(const struct finishing *f)
 		return later(f);
 	}
 	rc = identity_judge(f->r->identity, db, f->mark.stamp, &standing);
+	if (rc == OK && standing.succession != SUCCESSION_NONE &&
+	    f->r->stands_in && f->r->server->stand_in)
+		rc = f->r->server->stand_in(db, f->gid, f->why);
 	if (rc != OK)
 		status = later_db(f, db, rc);
 	else if (standing.succession == SUCCESSION_NONE)
 		status = later_because(f, standing.why);
+	else if (f->r->stands_in && f->why->len > 0)
+		status = later(f);
 	else if (!is_same_server(&standing))
 		status = on_successor(f, db, &standing);
 	else

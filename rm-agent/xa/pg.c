@@ -329,6 +329,84 @@ static int evict(struct db *db, uint64_t id)
 	return OK;
 }
 
+/* Only the role that prepared a branch, or a superuser, may finish it. A member becomes that
+ * role, but not behind a pooler, which would hand the session on. */
+static int take_role(struct db *db, const char *gid, struct arena *arena,
+		     struct buf *obstacle)
+{
+	const bool pooled = db_facts(db).pooled;
+	const char *v[2];
+	struct buf sql;
+	int rc;
+
+	buf_init(&sql, &arena->as_mem);
+	buf_printf(
+		&sql,
+		"SELECT coalesce((SELECT pg_catalog.quote_ident(owner) FROM pg_catalog.pg_prepared_xacts"
+		" WHERE gid = '%s' AND owner <> current_user AND NOT rolsuper), ''), pg_catalog.quote_ident(rolname)"
+		" FROM pg_catalog.pg_roles WHERE rolname = current_user",
+		gid);
+	rc = buf_error(&sql);
+	if (rc == OK)
+		rc = xa_row(db, buf_text(&sql), arena, v, 2);
+	if (rc != OK || !v[0][0])
+		return rc;
+	if (pooled) {
+		buf_printf(
+			obstacle,
+			XA_STAND_IN_FAILS
+			"behind a pooler it must log in as %s or a superuser",
+			v[0]);
+		return OK;
+	}
+	buf_clear(&sql);
+	buf_printf(&sql, "SET ROLE %s", v[0]);
+	rc = buf_error(&sql);
+	if (rc == OK)
+		rc = db_command(db, buf_text(&sql));
+	if (rc != E_DENIED)
+		return rc;
+	buf_printf(obstacle,
+		   XA_STAND_IN_FAILS
+		   "it needs the program's role: GRANT %s TO %s",
+		   v[0], v[1]);
+	return OK;
+}
+
+/* A backend that began after the prepare only has the same pid. Without a prepared branch, an
+ * idle one has none to prepare. Another role's backend shows neither time. */
+static int stand_in(struct db *db, const struct xa_gid *gid,
+		    struct buf *obstacle)
+{
+	const size_t len = obstacle->len;
+	struct buf text, sql;
+	struct arena arena;
+	const char *n[1] = { "0" };
+	int rc;
+
+	arena_init(&arena, &mem_heap, 0);
+	buf_init(&text, &arena.as_mem);
+	buf_init(&sql, &arena.as_mem);
+	xa_gid_put_text(&text, gid);
+	buf_printf(
+		&sql,
+		"SELECT count(*)::text FROM pg_catalog.pg_stat_activity a"
+		" LEFT JOIN pg_catalog.pg_prepared_xacts p ON p.gid = '%s'"
+		" WHERE a.pid = %llu AND a.pid <> pg_catalog.pg_backend_pid() AND a.datname = current_database()"
+		" AND coalesce(a.backend_start <= p.prepared, a.backend_start IS NULL OR a.xact_start IS NOT NULL)",
+		buf_text(&text), (unsigned long long)gid->session);
+	rc = buf_error(&text) == OK ? buf_error(&sql) : E_NOMEM;
+	if (rc == OK)
+		rc = take_role(db, buf_text(&text), &arena, obstacle);
+	if (rc == OK && obstacle->len == len)
+		rc = xa_row(db, buf_text(&sql), &arena, n, 1);
+	if (rc == OK && strcmp(n[0], "0") != 0)
+		buf_printf(obstacle, XA_SESSION_LIVES "%llu",
+			   (unsigned long long)gid->session);
+	arena_fini(&arena);
+	return rc;
+}
+
 static int list(struct db *db, struct arena *arena, struct xa_gid **out,
 		size_t *n)
 {
@@ -397,6 +475,7 @@ const struct xa_server xa_pg = {
 	.trace = trace,
 	.session_gone = session_gone,
 	.evict = evict,
+	.stand_in = stand_in,
 	.list = list,
 	.purge = purge,
 	.set_up = set_up,

@@ -220,7 +220,7 @@ static void serve_alias(void *resource, struct bytes id)
 	static const struct agent_handler handler = { .run = xa_phase_two };
 	struct xa_resource *r = resource;
 
-	if (!agent_resource_find(r->t, id))
+	if (!r->stands_in && !agent_resource_find(r->t, id))
 		(void)!agent_resource_add(r->t, id, MODE_XA, &handler, r);
 }
 
@@ -251,6 +251,11 @@ static int gate(struct xa_resource *r, struct db *app, struct db *own)
 	if (rc == OK)
 		rc = xa_table_my(own, r->opt.table, r->opt.may_create,
 				 &r->table);
+	if (rc == E_NOTFOUND && r->stands_in)
+		return agent_fail(
+			rc,
+			"it cannot read the branch's outcome: GRANT SELECT ON %s to its user",
+			r->opt.table);
 	return rc;
 }
 
@@ -355,4 +360,39 @@ int xa_resource_get(struct treaty *t, struct db *app,
 		db_free(any);
 	handle_leave(t);
 	return rc;
+}
+
+int xa_resource_open_stand_in(struct treaty *t, const char *dsn,
+			      struct xa_resource **out)
+{
+	/* It starts no branch, so the server's durability is not its concern. */
+	const struct treaty_xa_options options = { .no_create_table = true,
+						   .weak_durability = true,
+						   .no_thread = true };
+	struct db_error error = { 0 };
+	struct xa_resource *r;
+	struct db *db;
+	int rc = db_open(&db, &mem_heap, dsn, &error);
+
+	if (rc != OK)
+		return agent_fail(rc, "cannot connect: %s", error.message);
+	r = resource_new(t, xa_server_of(db_dialect(db)));
+	db_free(db);
+	if (!r)
+		return agent_fail(E_NOMEM, "out of memory");
+	r->stands_in = true;
+	rc = xa_options_init(&r->opt, &options, dsn) == OK
+		     ? set_up(r, NULL)
+		     : agent_fail(E_NOMEM, "out of memory");
+	if (rc != OK) {
+		resource_free(r);
+		return rc;
+	}
+	*out = identity_start(r->identity, NULL);
+	return OK;
+}
+
+void xa_resource_close(struct xa_resource *r)
+{
+	withdraw(r);
 }

@@ -93,6 +93,7 @@ struct xa_resource {
 	struct identity *identity;
 	const char *id; /* the identity's */
 	char *table;    /* MySQL: of traces */
+	bool stands_in; /* see stand_in.h */
 
 	pthread_mutex_t lock;
 	pthread_cond_t changed;
@@ -126,6 +127,11 @@ MUST_CHECK int xa_resource_get(struct treaty *t, struct db *app,
 			       struct xa_options *options,
 			       struct xa_resource **out);
 void xa_resource_drop(struct xa_resource *r);
+/* A resource for one command of another program's branch. It is not offered, has no
+ * thread and creates nothing. xa_resource_close() frees it. Sets treaty_last_error(). */
+MUST_CHECK int xa_resource_open_stand_in(struct treaty *t, const char *dsn,
+					 struct xa_resource **out);
+void xa_resource_close(struct xa_resource *r);
 
 /* A connection of our own: an idle one or a new one; NULL: *error, *rc. */
 struct db *xa_take(struct xa_resource *r, struct db_error *error, int *rc);

@@ -37,6 +37,10 @@ static inline bool xa_has_thread(const struct xa_gid *gid)
 	return (uint32_t)gid->session != XA_NO_THREAD;
 }
 
+/* A branch's error at an agent that stands in for its program (stand_in.h). */
+#define XA_SESSION_LIVES                                                       \
+	"its program is not connected to treatyd, but its database session lives; if the program is dead, end the session "
+
 struct xa_server {
 	/* Id of the session: backend pid; start of the server and thread id. */
 	int (*session)(struct db *db, uint64_t *out);
@@ -81,6 +85,10 @@ struct xa_server {
 	int (*session_gone)(struct db *db, uint64_t session, bool *gone);
 	/* End that session, so that others may finish its branch. */
 	int (*evict)(struct db *db, uint64_t session);
+	/* Prepares a connection that is used only once to finish another program's branch.
+	 * Appends to *obstacle if it must not. NULL if session_gone() is the only test. */
+	int (*stand_in)(struct db *db, const struct xa_gid *gid,
+			struct buf *obstacle);
 
 	/* All branches that are prepared in this database and ours. */
 	int (*list)(struct db *db, struct arena *arena, struct xa_gid **out,

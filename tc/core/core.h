@@ -280,6 +280,7 @@ struct peer_up {
 	const struct bytes *resources;
 	size_t n_resources;
 	struct bytes databases; /* their names in order, each ended by a tab */
+	bool stands_in; /* for the XA programs of those databases; see peers.h */
 };
 
 /* ---- events ---- */

@@ -244,6 +244,10 @@ live_script(proxy_mysql ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-prox
 live_script(proxy_locks ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_wait_keys ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_outside ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
+live_script(durable_branches ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
+add_executable(xa_job script/xa_job.c)
+target_link_libraries(xa_job PRIVATE treaty_agent PkgConfig::PQ)
+live_script(xa_agent ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy> $<TARGET_FILE:xa_job>)
 live_script(proxy_deadlocks_my ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_roles_my ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(agents_tls ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>

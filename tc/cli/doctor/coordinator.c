@@ -1,6 +1,6 @@
 #include "tc/cli/doctor/checks.h"
 
-#include "rm-agent/xa/server.h"
+#include "base/wire/xa_gid.h"
 #include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/token.h"

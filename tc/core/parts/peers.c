@@ -3,6 +3,7 @@
 #include "base/bytes.h"
 #include "base/hash.h"
 #include "base/url.h"
+#include "base/wire/xa_gid.h"
 
 /*
  * Invariants, checked by peers_check():
@@ -19,6 +20,7 @@ struct peer_link {
 	struct list of_resource;
 	struct peer *peer;
 	struct resource *resource;
+	bool stands_in; /* counts neither in n_own nor as an offer */
 };
 
 #define LINK_OF_PEER(node)     CONTAINER_OF(node, struct peer_link, of_peer)
@@ -177,7 +179,8 @@ static size_t count_own(const struct lane *lane)
 	size_t n = 0;
 
 	LIST_EACH(node, &lane->resource->links)
-		n += bytes_equal(LINK_OF_RESOURCE(node)->peer->application,
+		n += !LINK_OF_RESOURCE(node)->stands_in &&
+		     bytes_equal(LINK_OF_RESOURCE(node)->peer->application,
 				 lane->application);
 	return n;
 }
@@ -286,8 +289,12 @@ void lane_put(struct peers *ps, struct lane *lane)
 
 /* ---- who may take what ---- */
 
-static bool serves(const struct peer *p, const struct lane *lane)
+static bool serves(const struct peer_link *link, const struct lane *lane)
 {
+	const struct peer *p = link->peer;
+
+	if (link->stands_in)
+		return !lane->at && lane->n_own == 0;
 	if (peer_is_url(p->id) ||
 	    bytes_equal(p->application, lane->application))
 		return true;
@@ -297,7 +304,7 @@ static bool serves(const struct peer *p, const struct lane *lane)
 bool lane_served(const struct lane *lane)
 {
 	LIST_EACH(node, &lane->resource->links)
-		if (serves(LINK_OF_RESOURCE(node)->peer, lane))
+		if (serves(LINK_OF_RESOURCE(node), lane))
 			return true;
 	return false;
 }
@@ -326,8 +333,8 @@ static struct list *find_place(const struct peers *ps, const struct lane *lane,
 	LIST_EACH(node, &lane->resource->links) {
 		const struct peer *p = LINK_OF_RESOURCE(node)->peer;
 
-		if (p->suspect == suspect && serves(p, lane) &&
-		    has_place(ps, p))
+		if (p->suspect == suspect &&
+		    serves(LINK_OF_RESOURCE(node), lane) && has_place(ps, p))
 			return node;
 	}
 	return NULL;
@@ -358,7 +365,8 @@ static void wake_lanes_of(struct peers *ps, struct resource *r)
 static bool has_resource(const struct peer *p, const struct resource *r)
 {
 	LIST_EACH(node, &p->links)
-		if (LINK_OF_PEER(node)->resource == r)
+		if (LINK_OF_PEER(node)->resource == r &&
+		    !LINK_OF_PEER(node)->stands_in)
 			return true;
 	return false;
 }
@@ -376,7 +384,8 @@ void peer_resources(const struct peer *p,
 		    bool (*each)(void *ctx, struct bytes name), void *ctx)
 {
 	LIST_EACH(node, &p->links)
-		if (!each(ctx, LINK_OF_PEER(node)->resource->name))
+		if (!LINK_OF_PEER(node)->stands_in &&
+		    !each(ctx, LINK_OF_PEER(node)->resource->name))
 			return;
 }
 
@@ -418,10 +427,11 @@ void peers_queue(struct peers *ps, struct lane *lane, struct bytes instance,
 }
 
 /* May it take from this lane? */
-static bool may_take(const struct peers *ps, const struct peer *p,
+static bool may_take(const struct peers *ps, const struct peer_link *link,
 		     const struct lane *lane)
 {
-	return serves(p, lane) && !(p->suspect && find_place(ps, lane, false));
+	return serves(link, lane) &&
+	       !(link->peer->suspect && find_place(ps, lane, false));
 }
 
 static struct list *next_of(const struct peers *ps, struct peer *p)
@@ -433,7 +443,7 @@ static struct list *next_of(const struct peers *ps, struct peer *p)
 			struct lane *lane = LANE_OF(l);
 
 			if (list_empty(&lane->waiting) ||
-			    !may_take(ps, p, lane))
+			    !may_take(ps, LINK_OF_PEER(node), lane))
 				continue;
 			/* The next time another resource comes first. */
 			list_remove(node);
@@ -541,7 +551,8 @@ static void withdraw(struct peers *ps, struct peer *p)
 		struct peer_link *link = LINK_OF_PEER(node);
 
 		list_remove(&link->of_resource);
-		adjust_own(link->resource, p->application, false);
+		if (!link->stands_in)
+			adjust_own(link->resource, p->application, false);
 		/* Others may have come to serve it. */
 		wake_lanes_of(ps, link->resource);
 	}
@@ -574,6 +585,23 @@ static void discard_links(struct peers *ps, struct list *links)
 	}
 }
 
+static struct peer_link *stand_in_link_new(struct peers *ps,
+					   struct bytes database)
+{
+	struct peer_link *link = NULL;
+	struct buf name;
+
+	buf_init(&name, ps->mem);
+	buf_put_text(&name, XA_PREFIX);
+	buf_put(&name, database);
+	if (buf_error(&name) == OK)
+		link = link_new(ps, buf_bytes(&name));
+	if (link)
+		link->stands_in = true;
+	buf_fini(&name);
+	return link;
+}
+
 static int stage_links(struct peers *ps, const struct peer_up *up,
 		       struct list *links)
 {
@@ -583,6 +611,17 @@ static int stage_links(struct peers *ps, const struct peer_up *up,
 		if (url_is_http(up->resources[i]))
 			continue; /* nobody may take an origin's calls */
 		link = link_new(ps, up->resources[i]);
+		if (!link) {
+			discard_links(ps, links);
+			return E_NOMEM;
+		}
+		list_append(links, &link->of_peer);
+	}
+	/* They come last, so that link_all() prefers an offer of the same resource. */
+	for (size_t i = 0; up->stands_in && i < up->n_resources; i++) {
+		struct peer_link *link =
+			stand_in_link_new(ps, up->resources[i]);
+
 		if (!link) {
 			discard_links(ps, links);
 			return E_NOMEM;
@@ -612,9 +651,11 @@ static void link_all(struct peers *ps, struct peer *p, struct list *links)
 			continue;
 		}
 		link->peer = p;
-		r->last_agent = NULL;
 		list_append(&p->links, &link->of_peer);
 		list_append(&r->links, &link->of_resource);
+		if (link->stands_in)
+			continue;
+		r->last_agent = NULL;
 		adjust_own(r, p->application, true);
 	}
 	make_ready(ps, p);
@@ -792,6 +833,14 @@ bool peer_left_lately(const struct peer *p, uint64_t wall_ms)
 	return p && wall_ms < p->gone_wall_ms + PEERS_GONE_MS;
 }
 
+static bool is_offered(const struct resource *r)
+{
+	LIST_EACH(node, &r->links)
+		if (!LINK_OF_RESOURCE(node)->stands_in)
+			return true;
+	return false;
+}
+
 void peers_left(struct peers *ps, struct peer *p, uint64_t wall_ms)
 {
 	remove_peer(ps, p);
@@ -801,7 +850,7 @@ void peers_left(struct peers *ps, struct peer *p, uint64_t wall_ms)
 	LIST_EACH(node, &p->links) {
 		struct resource *r = LINK_OF_PEER(node)->resource;
 
-		if (list_empty(&r->links))
+		if (!LINK_OF_PEER(node)->stands_in && !is_offered(r))
 			r->last_agent = p;
 	}
 	/* An agent may reconnect before its old connection is known to be dead. */
@@ -844,8 +893,8 @@ static void check_lane(const struct peers *ps, const struct lane *lane)
 	LIST_EACH(node, &lane->resource->links) {
 		struct peer *p = LINK_OF_RESOURCE(node)->peer;
 
-		REQUIRE(!serves(p, lane) || !has_place(ps, p) ||
-			!list_empty(&ps->ready)); /* I2 */
+		REQUIRE(!serves(LINK_OF_RESOURCE(node), lane) ||
+			!has_place(ps, p) || !list_empty(&ps->ready)); /* I2 */
 	}
 }
 

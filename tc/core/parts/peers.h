@@ -21,6 +21,9 @@
  *    their application is.
  *  - A lane without an application and with .at is for whoever has the
  *    resource.
+ *  - A peer that stands in also takes the XA branches of its databases, but only
+ *    while no peer of their own application has the XA resource. It does not offer
+ *    that resource, so no view and no deadlock check sees it.
  *  - An agent that has gone is remembered with its resources, for people. It takes
  *    nothing. Of more than PEERS_GONE_MAX the oldest is forgotten, but last of all
  *    the last agent of a resource.

@@ -35,7 +35,8 @@ static int up_of(struct event *out, const struct msg *m, uint64_t peer,
 				    .address = bytes_of(address),
 				    .resources = m->list,
 				    .n_resources = m->n_list,
-				    .databases = m->sql };
+				    .databases = m->sql,
+				    .stands_in = m->existed };
 	return OK;
 }
 

@@ -225,6 +225,8 @@ def members_of(file, table):
     for name, kind, most in re.findall(
             r"DELIVERY\((\w+), FIELD_(\w+), ([^)]+)\)", body):
         yield name, kind, False, most
+    if "RECEIPT_FIELD(" in body:
+        yield "receipt", "FLAG", False, "0"
 
 
 def check_member(where, schema, name, kind, most):

@@ -4,6 +4,8 @@
 #include "base/log.h"
 #include "tc/door/unlisted.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <strings.h>
 
 #include <sys/socket.h>
@@ -248,7 +250,7 @@ static bool is_user_agent(const char *line)
 }
 
 /* A list of our own making: libcurl only reads it. */
-static void list_headers(struct call *call)
+static void list_headers(struct call *call, uint64_t left_ms)
 {
 	const struct caller_request *rq = &call->request;
 	bool named = false;
@@ -260,6 +262,12 @@ static void list_headers(struct call *call)
 	for (size_t i = 0; i < rq->n_headers; i++) {
 		end = add_header(end, rq->headers[i]);
 		named = named || is_user_agent(rq->headers[i]);
+	}
+	if (rq->delivery) {
+		(void)snprintf(call->timeout_header,
+			       sizeof call->timeout_header,
+			       "TX-Timeout: %" PRIu64, left_ms);
+		end = add_header(end, call->timeout_header);
 	}
 	/* As an option it would be formatted twice. */
 	if (!named)
@@ -360,7 +368,7 @@ static int set_request(struct call *call, CURL *easy)
 	}
 	SET(CURLOPT_TIMEOUT_MS, (long)left);
 	SET(CURLOPT_CONNECTTIMEOUT_MS, (long)(connect < left ? connect : left));
-	list_headers(call);
+	list_headers(call, left);
 	SET(CURLOPT_HTTPHEADER, call->headers);
 	return OK;
 }

@@ -72,7 +72,8 @@ struct call {
 
 	CURL *easy;
 	bool set_up; /* it has what is the same for each POST */
-	struct curl_slist headers[CALLER_HEADERS_MAX + 3];
+	struct curl_slist headers[CALLER_HEADERS_MAX + 4];
+	char timeout_header[sizeof "TX-Timeout: 18446744073709551615"];
 	char error[CURL_ERROR_SIZE];
 };
 

@@ -327,6 +327,7 @@ int caller_request_make(struct caller_request *out, struct arena *arena,
 	rq.method = rest.method ? rest.method : rq.get ? "GET" : "POST";
 	rq.get = strcmp(rq.method, "GET") == 0 ||
 		 strcmp(rq.method, "DELETE") == 0;
+	rq.delivery = c->type == COMMAND_COMMIT && c->mode == MODE_MSG;
 	rq.refused = p.refused;
 	rq.done = rest.done;
 	rq.needs_receipt = c->needs_receipt && !rest.gives_no_receipt;

@@ -27,7 +27,8 @@
 #define CALLER_HEADERS_MAX (PARTICIPANT_HEADERS_MAX + 8)
 
 struct caller_request {
-	bool get; /* without a body */
+	bool get;      /* without a body */
+	bool delivery; /* of a message; its consumer is told the timeout */
 	const char *method;
 	const char *url;
 	const char *place;    /* of .url, what is before its path */

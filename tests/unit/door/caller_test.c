@@ -324,6 +324,7 @@ static void test_the_request_is_what_participants_were_promised(void **state)
 	assert_non_null(strstr(last, "\r\nUser-Agent: treaty/test\r\n"));
 	assert_non_null(strstr(last, "\r\n\r\n{\"amount\":3}"));
 	assert_null(strstr(last, "Expect"));
+	assert_null(strstr(last, "TX-Timeout"));
 	assert_null(strstr(last, "Accept-Encoding"));
 	mem_free(&mem_heap, last);
 	(void)call(w, COMMAND_CHECK, "/s/200", TIMEOUT_MS);

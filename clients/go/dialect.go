@@ -27,6 +27,8 @@ type barrierSQL struct {
 	count  string // MySQL: gid, branch_id, op
 	purge  string // a format: the age in seconds, the most rows
 
+	reasonIfAny string // as reason, but returns "" if there is no row
+
 	enter map[string]string // PostgreSQL: see enterSQL
 
 	// MySQL has no lock like claim's, and a second is its shortest wait.
@@ -90,6 +92,7 @@ func (d Dialect) buildSQL(table string) (barrierSQL, error) {
 	into := "INTO " + target + " VALUES "
 	from := " FROM " + table + " WHERE barrier_id = '01' AND "
 	reason := "SELECT reason" + from
+	reasonIfAny := "SELECT COALESCE(MAX(reason), '')" + from
 	purge := "DELETE FROM " + table + " WHERE "
 	purgeByID := purge + "id IN (SELECT id FROM " + table + " WHERE "
 
@@ -110,6 +113,8 @@ func (d Dialect) buildSQL(table string) (barrierSQL, error) {
 			reason: reason + key,
 			purge:  purgeByID + "create_time < now() - %d * interval '1 second' LIMIT %d)",
 
+			reasonIfAny: reasonIfAny + key,
+
 			insertID: "WITH inserted AS (" + insert + " RETURNING id) SELECT COALESCE(MAX(id::text), '') FROM inserted",
 			id:       "SELECT COALESCE(MAX(id::text), '')" + from + key,
 			remove:   "DELETE" + from + key,
@@ -127,6 +132,8 @@ func (d Dialect) buildSQL(table string) (barrierSQL, error) {
 			reason: reason + "gid = ? AND branch_id = ? AND op = ? LOCK IN SHARE MODE",
 			count:  "SELECT CONCAT(COUNT(*)) FROM " + table + " WHERE barrier_id = '01' AND gid = ? AND branch_id = ? AND op = ? LOCK IN SHARE MODE",
 			purge:  purge + "create_time < UTC_TIMESTAMP() - INTERVAL %d SECOND LIMIT %d",
+
+			reasonIfAny: reasonIfAny + "gid = ? AND branch_id = ? AND op = ?",
 
 			// COALESCE keeps the original value if a cancelled call has not restored it.
 			shortenLockWait: "SET @treaty_lock_wait = COALESCE(@treaty_lock_wait, @@innodb_lock_wait_timeout), innodb_lock_wait_timeout = 1",
@@ -147,6 +154,8 @@ func (d Dialect) buildSQL(table string) (barrierSQL, error) {
 			insert: "INSERT " + into + "(?, ?, ?, ?, '01', ?, datetime('now'), datetime('now'))" + onConflict,
 			reason: reason + "gid = ? AND branch_id = ? AND op = ?",
 			purge:  purgeByID + "create_time < datetime('now', '-%d seconds') LIMIT %d)",
+
+			reasonIfAny: reasonIfAny + "gid = ? AND branch_id = ? AND op = ?",
 
 			results: d.resultSQL(table + "_result"),
 		}, nil

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -24,6 +25,9 @@ type Call struct {
 	requireTry bool
 }
 
+// Key is the same in all calls of a branch. Pass it to outside services as the idempotency key.
+func (c *Call) Key() string { return c.XID + "/" + c.BranchID }
+
 // Decode decodes the JSON body into v. An empty body leaves v unchanged.
 func (c *Call) Decode(v any) error {
 	if len(c.Body) == 0 {
@@ -37,6 +41,7 @@ func (c *Call) Decode(v any) error {
 // rolls tx back: a [Refusal] is final, and other errors are answered with 500,
 // which the coordinator retries. ctx is in no global transaction. A write
 // on another hooked connection, a block, a saga or a message needs [Outside].
+// At the timeout of a try or a delivery, ctx ends and tx is rolled back.
 type Operation[T any] func(ctx context.Context, tx T, call *Call) (result any, err error)
 
 // Participant holds a participant's operations. TCC needs Try, Confirm and
@@ -50,7 +55,14 @@ type Participant[T any] struct {
 	// RequireTry refuses a confirm without a try, as setting Try does. Use it if
 	// try runs elsewhere, behind the same barrier table.
 	RequireTry bool
+	// Provider, if set, calls an outside service after each TCC operation.
+	// Try, Confirm and Cancel are then optional.
+	Provider *Provider
 }
+
+const timeoutHeader = "TX-Timeout" // on a try or a delivery: the milliseconds for which its sender waits
+
+var timeoutPattern = regexp.MustCompile(`^[1-9][0-9]{0,8}$`)
 
 // Handler returns the HTTP handler of a participant: one URL for all its
 // operations. Each operation takes effect once, and a repeated call gets the first result.
@@ -63,13 +75,34 @@ func (b *Barrier[T]) Handler(p Participant[T]) http.Handler {
 	operations := map[string]Operation[T]{
 		"try": p.Try, "confirm": p.Confirm, "cancel": p.Cancel, "action": p.Action, "compensate": p.Compensate,
 	}
+	if p.Provider != nil {
+		if p.Provider.Authorize == nil || p.Provider.Capture == nil || p.Provider.Release == nil {
+			panic("treaty: a Provider needs Authorize, Capture and Release")
+		}
+		for _, op := range []string{"try", "confirm", "cancel"} {
+			if operations[op] == nil {
+				operations[op] = func(context.Context, T, *Call) (any, error) { return nil, nil }
+			}
+		}
+	}
 	var running runningCalls
 	apply := func(ctx context.Context, call *Call) (response []byte, err error) {
 		if !running.add(call) {
 			return nil, errInProgress
 		}
-		defer running.remove(call)
-		call.requireTry = p.RequireTry || p.Try != nil
+		remove := sync.OnceFunc(func() { running.remove(call) })
+		defer remove()
+		var deadline time.Time
+		if ms := call.Header.Get(timeoutHeader); timeoutPattern.MatchString(ms) {
+			timeout, _ := time.ParseDuration(ms + "ms") // it matches the pattern
+			deadline = time.Now().Add(timeout)
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithDeadline(ctx, deadline)
+			defer cancel()
+			// An operation that ignores ctx has lost its transaction, so a repeat need not wait for it.
+			defer time.AfterFunc(timeout, remove).Stop()
+		}
+		call.requireTry = p.RequireTry || operations["try"] != nil
 		hasResults, err := b.hasResults(ctx)
 		if err != nil {
 			return nil, err
@@ -86,6 +119,9 @@ func (b *Barrier[T]) Handler(p Participant[T]) http.Handler {
 				err = Refuse("Suspended", "the branch is already rolled back")
 			case verdict == verdictRun:
 				result, err = operations[call.Op](ctx, tx.tx, call)
+				if !deadline.IsZero() && !time.Now().Before(deadline) {
+					err = diagnose("Timeout", "%s has exceeded its timeout, and is rolled back", call.Op)
+				}
 			case verdict == verdictDuplicate && p.Duplicate != nil && (call.Op == "try" || call.Op == "action"):
 				if result, err = p.Duplicate(ctx, tx.tx, call); err != nil {
 					// The work is done, so a refusal must not reach the caller.
@@ -126,6 +162,9 @@ func (b *Barrier[T]) Handler(p Participant[T]) http.Handler {
 			return
 		}
 		response, err := apply(r.Context(), call)
+		if err == nil && p.Provider != nil {
+			response, err = b.callProvider(r.Context(), p.Provider, call, response)
+		}
 		b.respond(w, call, response, err)
 	})
 }

@@ -107,6 +107,7 @@ func (c *Client) try(ctx context.Context, branch TCC, target *url.URL, id string
 	if branch.Timeout == 0 {
 		branch.Timeout = 30 * time.Second
 	}
+	header.Set(timeoutHeader, fmt.Sprint(milliseconds(branch.Timeout)))
 	a := exchange(context.WithValue(ctx, tryKey{}, true), c.participants, http.MethodPost, target.String(), header, data, branch.Timeout)
 	if a.status/100 == 2 {
 		name := scope.TargetOf(target)

@@ -36,6 +36,7 @@ import mark_cases  # noqa: E402, F401
 import native_cases  # noqa: E402, F401
 import outsider_cases  # noqa: E402, F401
 import probe_cases  # noqa: E402, F401
+import provider_cases  # noqa: E402, F401
 import queue_cases  # noqa: E402, F401
 import read_cases  # noqa: E402, F401
 import receipt_cases  # noqa: E402, F401
@@ -48,6 +49,7 @@ import setup_cases  # noqa: E402, F401
 import shop_cases  # noqa: E402, F401
 import swallowed_cases  # noqa: E402, F401
 import tcc_cases  # noqa: E402, F401
+import timeout_cases  # noqa: E402, F401
 import unfinished_cases  # noqa: E402, F401
 import wallet_cases  # noqa: E402, F401
 import work_cases  # noqa: E402, F401

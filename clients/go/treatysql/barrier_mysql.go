@@ -19,7 +19,12 @@ const restoreTimeout = 5 * time.Second
 // commit every statement that follows a deadlock, and the retry would repeat it.
 type mysqlDatabase struct {
 	database
-	conns sync.Map // *sql.Tx to *sql.Conn
+	conns sync.Map // *sql.Tx to heldConn
+}
+
+type heldConn struct {
+	conn *sql.Conn
+	keep func() bool // stops the watch on the context; false if that has ended
 }
 
 // Begin skips stale connections, as [sql.DB.BeginTx] does.
@@ -44,7 +49,11 @@ func (d *mysqlDatabase) begin(ctx context.Context) (tx *sql.Tx, err error) {
 		discard(conn)
 		return nil, err
 	}
-	d.conns.Store(tx, conn)
+	// database/sql rolls back when ctx ends, but work that ignores ctx would still keep conn from the pool.
+	d.conns.Store(tx, heldConn{conn, context.AfterFunc(ctx, func() {
+		_ = tx.Rollback()
+		discard(conn)
+	})})
 	return tx, nil
 }
 
@@ -52,14 +61,18 @@ func (d *mysqlDatabase) Commit(_ context.Context, tx *sql.Tx) error   { return d
 func (d *mysqlDatabase) Rollback(_ context.Context, tx *sql.Tx) error { return d.end(tx, tx.Rollback) }
 
 func (d *mysqlDatabase) end(tx *sql.Tx, finish func() error) error {
+	found, ok := d.conns.LoadAndDelete(tx)
+	if !ok {
+		return finish()
+	}
+	held := found.(heldConn)
+	isKept := held.keep()
 	err := finish()
-	if held, ok := d.conns.LoadAndDelete(tx); ok {
-		// After an error the transaction may still be open, and restoring autocommit would commit it.
-		if conn := held.(*sql.Conn); err == nil && restoreAutocommit(conn) == nil {
-			conn.Close()
-		} else {
-			discard(conn)
-		}
+	// After an error the transaction may still be open, and restoring autocommit would commit it.
+	if isKept && err == nil && restoreAutocommit(held.conn) == nil {
+		held.conn.Close()
+	} else if isKept {
+		discard(held.conn)
 	}
 	return err
 }

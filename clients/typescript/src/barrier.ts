@@ -444,6 +444,16 @@ export class Barrier<Connection> {
 		});
 	}
 
+	/** @internal Tells whether the branch's cancel has committed. */
+	isCancelled({ gid, branchId }: BarrierKey): Promise<boolean> {
+		return this.#withSession(async (session) => {
+			await session.query('BEGIN');
+			const { value } = await session.query(this.#sql.selectReason, [gid, branchId, 'cancel']);
+			await session.query('COMMIT');
+			return String(value) === 'cancel';
+		});
+	}
+
 	/** @internal Tells whether results can be stored, and creates their table if it is missing. */
 	async hasResults(): Promise<boolean> {
 		if (this.#resultsReady) return true;

@@ -21,7 +21,14 @@ import { ConflictError, hungErrors, isConflict, isDriverError, mayMeanRollback, 
 import { asString, parseJson, parseObject, stringifyJson } from './json.js';
 import { checkMikroOrm } from './orms/mikro-orm.js';
 import { checkIndependentCall, placeRefusal } from './receipts/escape.js';
-import { givesReceipts, listNoReceipts, MISSING_ADVICE, PARTICIPANT_RECEIPT, RECEIPT_HEADER } from './receipts/wire.js';
+import {
+	givesReceipts,
+	listNoReceipts,
+	MISSING_ADVICE,
+	PARTICIPANT_RECEIPT,
+	RECEIPT_HEADER,
+	TIMEOUT_HEADER,
+} from './receipts/wire.js';
 import { Scope } from './scope.js';
 import { inTestMode } from './testing/stand-in.js';
 import { type ApiRequest, Transport } from './transport.js';
@@ -637,7 +644,8 @@ async function callTry(
 		);
 	const controller = new AbortController();
 	const abort = () => controller.abort();
-	const timer = setTimeout(abort, options.timeoutMs ?? 30_000);
+	const timeoutMs = options.timeoutMs ?? 30_000;
+	const timer = setTimeout(abort, timeoutMs);
 	options.signal?.addEventListener('abort', abort);
 	const hasBody = data !== undefined && data !== null;
 	let response: Response;
@@ -652,6 +660,7 @@ async function callTry(
 					...options.headers,
 					...(hasBody && { 'Content-Type': 'application/json' }),
 					'Idempotency-Key': `${xid}/${branch}/try`,
+					[TIMEOUT_HEADER]: String(Math.ceil(timeoutMs)),
 					TX_XID: xid,
 					'TX-XID': xid,
 				},

@@ -1,6 +1,6 @@
 // HTTP handlers for the coordinator's calls, as docs/guides/tcc.md specifies them.
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { setTimeout } from 'node:timers/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
 import {
 	type Barrier,
 	type BarrierKey,
@@ -13,13 +13,21 @@ import {
 import { isConflict, RefusedError } from './errors.js';
 import { requireNode } from './hold.js';
 import { parseJson, stringifyJson } from './json.js';
-import { PARTICIPANT_RECEIPT, RECEIPT_HEADER } from './receipts/wire.js';
+import { callProvider, idempotencyKey, type Provider } from './provider.js';
+import { PARTICIPANT_RECEIPT, RECEIPT_HEADER, TIMEOUT_HEADER } from './receipts/wire.js';
 
 /** `action` is a saga's step or a message's delivery. */
 export type Operation = 'try' | 'confirm' | 'cancel' | 'action' | 'compensate';
 
+const TCC_OPS = ['try', 'confirm', 'cancel'];
+const OPS = [...TCC_OPS, 'action', 'compensate'];
+
 export interface Call<Incoming = IncomingMessage> extends BarrierKey {
 	request: Incoming;
+	/** The same in all calls of a branch. Pass it to outside services as the idempotency key. */
+	key: string;
+	/** Aborts at the timeout of a try or a delivery. Pass it to `fetch()` and the like. */
+	signal: AbortSignal;
 }
 
 /**
@@ -28,6 +36,9 @@ export interface Call<Incoming = IncomingMessage> extends BarrierKey {
  */
 export type Handlers<Connection, Data, Incoming = IncomingMessage> = {
 	[Op in Operation | 'duplicate']?: (connection: Connection, data: Data, call: Call<Incoming>) => unknown;
+} & {
+	/** Calls an outside service after each TCC operation. The handlers for try, confirm and cancel are then optional. */
+	provider?: Provider<Data>;
 };
 
 export interface ParticipantOptions {
@@ -74,6 +85,23 @@ export function errorType(error: unknown): string {
 	return error instanceof Error ? error.constructor.name : `a thrown ${typeof error}`;
 }
 
+/** Runs `work`, but rejects with `timedOut()` as soon as the signal aborts. Work that ignores the signal goes on. */
+export function untilAborted<T>(
+	signal: AbortSignal,
+	timedOut: () => Error,
+	work: () => T | PromiseLike<T>,
+): Promise<T> {
+	return new Promise((resolve, reject) => {
+		const abandon = () => reject(timedOut());
+		if (signal.aborted) return abandon();
+		signal.addEventListener('abort', abandon);
+		void Promise.resolve()
+			.then(work)
+			.then(resolve, reject)
+			.finally(() => signal.removeEventListener('abort', abandon));
+	});
+}
+
 /** A repeat waits for a call that is younger than this, so duplicates of quick work get its result. */
 const QUICK_CALL_MS = 1000;
 const QUICK_POLL_MS = 10;
@@ -92,7 +120,7 @@ export function serve(
 		const id = workKey(key);
 		for (let began = running.get(id); began !== undefined; began = running.get(id)) {
 			if (performance.now() - began > QUICK_CALL_MS) throw new InProgressError();
-			await setTimeout(QUICK_POLL_MS);
+			await sleep(QUICK_POLL_MS);
 		}
 		running.set(id, performance.now());
 		try {
@@ -146,6 +174,12 @@ export function serve(
 
 function queryOf(request: AnyRequest): URLSearchParams {
 	return new URLSearchParams(request.url?.replace(/^[^?]*/, ''));
+}
+
+/** Returns how long the request's sender waits, if it has said so. */
+function timeoutOf(request: AnyRequest): number | undefined {
+	const value = 'bodyUsed' in request ? request.headers.get(TIMEOUT_HEADER) : request.headers[TIMEOUT_HEADER];
+	return typeof value === 'string' && /^[1-9]\d{0,8}$/.test(value) ? Number(value) : undefined;
 }
 
 export function parseKey(request: AnyRequest, method: string): BarrierKey {
@@ -222,19 +256,28 @@ export function participant<Connection, Data = unknown>(
 	handlers: Handlers<Connection, Data>,
 	options: ParticipantOptions = {},
 ): RequestHandler {
+	const { provider } = handlers;
+	const requireTry = options.requireTry || handlers.try !== undefined || provider !== undefined;
 	const apply = async (
 		handler: NonNullable<typeof handlers.action>,
 		key: BarrierKey,
 		data: Data,
 		request: IncomingMessage,
+		signal: AbortSignal,
 	) => {
+		const timedOut = () => diagnosis(new Error(`${key.op} has exceeded its timeout, and is rolled back`), 'timeout');
 		const duplicate = key.op === 'try' || key.op === 'action' ? handlers.duplicate : undefined;
 		const hasResults = await barrier.hasResults();
 		return barrier.transact(key, async (tx) => {
 			// The result is serialized before the commit, so that a result that cannot be sent rolls the work back.
+			// A handler that ignores the signal loses its connection, which refuses its further statements.
 			const call = async (work: typeof handler) =>
-				stringifyJson((await work(tx.connection, data, { ...key, request })) ?? {});
-			switch (await tx.enterAlone(options.requireTry || handlers.try !== undefined)) {
+				stringifyJson(
+					(await untilAborted(signal, timedOut, () =>
+						work(tx.connection, data, { ...key, key: idempotencyKey(key), request, signal }),
+					)) ?? {},
+				);
+			switch (await tx.enterAlone(requireTry)) {
 				case 'suspended':
 					throw new RefusedError(
 						'suspended',
@@ -261,12 +304,20 @@ export function participant<Connection, Data = unknown>(
 	};
 	return serve('web.participant()', options, async (request, alone) => {
 		const key = parseKey(request, 'POST');
-		const handler =
-			key.op !== 'duplicate' && Object.hasOwn(handlers, key.op) ? handlers[key.op as Operation] : undefined;
+		const isProvided = provider !== undefined && TCC_OPS.includes(key.op);
+		const own = OPS.includes(key.op) && Object.hasOwn(handlers, key.op) ? handlers[key.op as Operation] : undefined;
+		const handler = own ?? (isProvided ? () => undefined : undefined);
 		if (!handler) throw new CallError(`this participant has no handler for ${key.op}`);
 		const data = (await readData(request, options.maxBodyBytes ?? 1 << 20)) as Data;
+		const controller = new AbortController();
+		const timeoutMs = timeoutOf(request);
+		const expire = () => controller.abort(new DOMException(`${key.op} has exceeded its timeout`, 'TimeoutError'));
+		const timer = timeoutMs === undefined ? undefined : setTimeout(expire, timeoutMs);
 		// web.participant() gives its handlers the other type.
-		return alone(key, () => apply(handler, key, data, request as IncomingMessage));
+		const json = await alone(key, () =>
+			apply(handler, key, data, request as IncomingMessage, controller.signal),
+		).finally(() => clearTimeout(timer));
+		return isProvided ? callProvider(barrier, provider, key, data, json) : json;
 	});
 }
 

@@ -15,6 +15,7 @@ import {
 	readData,
 	type RequestHandler,
 	serve,
+	untilAborted,
 } from './participant.js';
 
 export interface StepCall {
@@ -402,13 +403,10 @@ class Pass<Connection> implements SagaRun<Connection> {
 					throw diagnosis(new Error("the attempt has ended without a result; see the participant's log"));
 				const signal = ms <= TIMER_MAX_MS ? AbortSignal.timeout(ms) : new AbortController().signal;
 				// An action that ignores the signal loses its connection, which refuses its further statements.
-				const result = await new Promise((resolve, reject) => {
-					const abandon = () => reject(timedOut());
-					signal.addEventListener('abort', abandon);
-					running = Promise.resolve()
-						.then(() => action(tx.connection, signal))
-						.then(resolve, reject)
-						.finally(() => signal.removeEventListener('abort', abandon));
+				const result = await untilAborted(signal, timedOut, () => {
+					const acting = Promise.try(action, tx.connection, signal);
+					running = acting.catch(() => undefined);
+					return acting;
 				});
 				timeLeft(); // the action may have blocked the timer
 				const outcome = `{"result":${toJson("a step's result", result ?? null)}}`;

@@ -17,6 +17,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/gin-gonic/gin"
 	_ "github.com/go-sql-driver/mysql"
@@ -106,6 +107,29 @@ func execIn(ctx context.Context, tx any, statement string) (err error) {
 	return err
 }
 
+func askProvider(ctx context.Context, hook string, call *treaty.Call) (any, error) {
+	var data struct{ Provider string }
+	if err := call.Decode(&data); err != nil {
+		return nil, err
+	}
+	result, err := callStep(ctx, http.DefaultClient, step{URL: data.Provider, Body: object{"hook": hook, "key": call.Key()}, Checks: true})
+	if err != nil && strings.HasSuffix(err.Error(), "402 Payment Required") {
+		err = treaty.Refuse("Declined", "by the provider")
+	}
+	return result, err
+}
+
+func newProvider(timeout time.Duration) *treaty.Provider {
+	finish := func(hook string) func(context.Context, *treaty.Call) error {
+		return func(ctx context.Context, call *treaty.Call) error {
+			_, err := askProvider(ctx, hook, call)
+			return err
+		}
+	}
+	authorize := func(ctx context.Context, call *treaty.Call) (any, error) { return askProvider(ctx, "authorize", call) }
+	return &treaty.Provider{Authorize: authorize, Capture: finish("capture"), Release: finish("release"), Timeout: timeout}
+}
+
 // serveBarrier adds the routes and the sender of one database.
 func serveBarrier[T any](name string, barrier *treaty.Barrier[T], insertEffect func(context.Context, T, ...any) error) {
 	if !strings.HasSuffix(name, "-hooked") { // the proxies start later
@@ -114,6 +138,7 @@ func serveBarrier[T any](name string, barrier *treaty.Barrier[T], insertEffect f
 	operation := func(ctx context.Context, tx T, call *treaty.Call) (any, error) {
 		var data struct {
 			Note, Call   string
+			Stopped      string
 			Refuse, Fail []string
 			Work         []string
 			SQL          map[string]string
@@ -131,7 +156,11 @@ func serveBarrier[T any](name string, barrier *treaty.Barrier[T], insertEffect f
 			err = execIn(ctx, tx, statement)
 		}
 		if err == nil && data.Call != "" {
-			_, err = post(ctx, http.DefaultClient, data.Call, object{})
+			_, err = post(context.WithoutCancel(ctx), http.DefaultClient, data.Call, object{})
+		}
+		if err == nil && data.Stopped != "" {
+			<-ctx.Done()
+			_, err = post(context.WithoutCancel(ctx), http.DefaultClient, data.Stopped, object{})
 		}
 		if slices.Contains(data.Refuse, call.Op) {
 			err = treaty.Refuse("NoMoney", "too little")
@@ -150,6 +179,10 @@ func serveBarrier[T any](name string, barrier *treaty.Barrier[T], insertEffect f
 	handle("/participant/"+name, barrier.Handler(treaty.Participant[T]{
 		Try: operation, Confirm: operation, Cancel: operation, Action: operation, Compensate: operation,
 	}))
+	handle("/participant/"+name+"-provider", barrier.Handler(treaty.Participant[T]{
+		Try: operation, Confirm: operation, Cancel: operation, Provider: newProvider(0),
+	}))
+	handle("/participant/"+name+"-impatient", barrier.Handler(treaty.Participant[T]{Provider: newProvider(200 * time.Millisecond)}))
 	handle("/saga/"+name, orderSaga(insertEffect).Handler(barrier))
 	handle("/check/"+name, barrier.CheckBack())
 	senders[name] = func(ctx context.Context, c *treaty.Client, m treaty.Message, note string, script []string, work func(context.Context, string) error) error {

@@ -3,6 +3,7 @@
 import asyncio
 import contextvars
 import json
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 
@@ -79,6 +80,10 @@ class Service(steps.Service):
         await self.work(db, call.data.get("work", ()))
         if statement := call.data.get("sql", {}).get(call.op):
             await execute(db, statement)
+        if "stopped" in call.data:
+            with suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+            await asyncio.to_thread(steps.post, call.data["stopped"])
         if "steps" in call.data:
             return await self.run({"steps": call.data["steps"]})
         if "task" in call.data:
@@ -237,6 +242,7 @@ def application(service):
 
 
 async def main():
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(256))  # a hung post keeps its thread
     async with (
         AsyncConnectionPool(ENV["POSTGRESQL_URL"], open=False) as direct,
         AsyncConnectionPool(

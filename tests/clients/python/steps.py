@@ -1,5 +1,6 @@
 """What the test services share, and the steps for the synchronous ones."""
 
+import asyncio
 import contextvars
 import json
 import os
@@ -7,6 +8,7 @@ import re
 import socketserver
 import threading
 import time
+import urllib.error
 import urllib.request
 import uuid
 from collections.abc import Iterator
@@ -138,6 +140,39 @@ def finish_call(call):
     return call.data.get("result", {"did": call.op})
 
 
+class Provider:
+    def ask(self, hook: str, call: treaty.Call, timeout: float | None) -> Any:
+        try:
+            body = json.dumps({"hook": hook, "key": call.key}).encode()
+            with OPENER.open(call.data["provider"], body, timeout) as response:
+                return json.load(response)
+        except urllib.error.HTTPError as error:
+            with error:
+                if error.code == 402:
+                    raise treaty.Refused("by the provider", code="Declined") from error
+                raise
+
+    def authorize(self, call: treaty.Call) -> Any:
+        return self.ask("authorize", call, call.time_left)
+
+    def capture(self, call: treaty.Call) -> Any:
+        return self.ask("capture", call, call.time_left)
+
+    def release(self, call: treaty.Call) -> Any:
+        return self.ask("release", call, call.time_left)
+
+
+class AsyncProvider(Provider):
+    async def authorize(self, call: treaty.Call) -> Any:
+        return await asyncio.to_thread(self.ask, "authorize", call, None)
+
+    async def capture(self, call: treaty.Call) -> Any:
+        return await asyncio.to_thread(self.ask, "capture", call, None)
+
+    async def release(self, call: treaty.Call) -> Any:
+        return await asyncio.to_thread(self.ask, "release", call, None)
+
+
 class Service:
     """`hooks` maps a name to (database, function that runs an sql step, or with values a query step)."""
 
@@ -156,6 +191,11 @@ class Service:
         for db, barrier in barriers.items():
             participant = self.endpoints["participant/" + db] = treaty.Participant(barrier)
             participant.on(*OPS)(self.handle)
+            provider = Provider() if isinstance(barrier, treaty.Barrier) else AsyncProvider()
+            card = self.endpoints[f"participant/{db}-provider"] = treaty.Participant(barrier, provider=provider)
+            card.on(*OPS)(self.handle)
+            impatient = treaty.Participant(barrier, provider=provider, provider_timeout=0.2)
+            self.endpoints[f"participant/{db}-impatient"] = impatient
             self.endpoints["check/" + db] = treaty.CheckBack(barrier)
             saga = order_saga.blocking if isinstance(barrier, treaty.Barrier) else order_saga.asynchronous
             self.endpoints["saga/" + db] = saga(execute).endpoint(barrier)
@@ -170,6 +210,9 @@ class Service:
         self.work(db, call.data.get("work", ()))
         if statement := call.data.get("sql", {}).get(call.op):
             self.execute(db, statement)
+        if "stopped" in call.data:
+            time.sleep(call.time_left)
+            post(call.data["stopped"])
         if "steps" in call.data:
             return self.run({"steps": call.data["steps"]})
         return finish_call(call)

@@ -13,9 +13,9 @@ import mysql from 'mysql2/promise';
 import pg from 'pg';
 import postgres from 'postgres';
 import postgres3 from 'postgres3';
-import { Barrier, bind, type BarrierKey, checkBack, currentXid, type Delivery, participant } from 'treaty';
+import { Barrier, bind, type Call, checkBack, currentXid, type Delivery, participant } from 'treaty';
 import { publicMiddleware, RefusedError, Treaty, TreatyError, web, withXid, xidFetch, xidMiddleware } from 'treaty';
-import { hookMysql2, hookPg, outside } from 'treaty';
+import { hookMysql2, hookPg, outside, type Provider, type ProviderCall } from 'treaty';
 import { startSuite } from 'treaty/testing';
 import { orderSaga } from './order-saga.js';
 import { buy, once, order, pay, type Purchase, reserve, topUp } from './shop.js';
@@ -68,6 +68,8 @@ interface Order {
 	sql?: Record<string, string>;
 	task?: string[];
 	head_start?: number;
+	stopped?: string;
+	provider?: string;
 }
 
 interface Queryable {
@@ -303,17 +305,37 @@ async function* runStreamed(body: unknown) {
 	yield Buffer.from(JSON.stringify(await run(body)));
 }
 
+function providerOf(timeoutMs?: number): Provider<Order | undefined> {
+	const ask =
+		(hook: string) =>
+		async (order: Order | undefined, { key, signal }: ProviderCall) => {
+			const response = await fetch(order?.provider ?? '', {
+				method: 'POST',
+				body: JSON.stringify({ hook, key }),
+				signal,
+			});
+			if (response.status === 402) throw new RefusedError('Declined', 'by the provider');
+			if (!response.ok) throw new Error('secret');
+			return response.json();
+		};
+	return { authorize: ask('authorize'), capture: ask('capture'), release: ask('release'), timeoutMs };
+}
+
 /** The routes that read their own bodies. */
 const endpoints = new Map<string, RequestListener>();
 const webEndpoints = new Map<string, web.Handler>();
 for (const [db, barrier] of Object.entries(barriers)) {
-	const handle = async (connection: Queryable, order: Order | undefined, { gid, op }: BarrierKey) => {
+	const handle = async (connection: Queryable, order: Order | undefined, { gid, op, signal }: Call<unknown>) => {
 		await recordEffect(db, connection, gid, op, order?.note);
 		await runScript(connection, order?.work);
 		if (order?.sql?.[op]) await connection.query(order.sql[op], []);
 		void runScript(connection, order?.task);
 		for (let i = 0; i < (order?.head_start ?? 0); i++) await setImmediate();
 		if (order?.call) await post(fetch, order.call, {});
+		if (order?.stopped) {
+			await sleep(3_600_000, undefined, { signal }).catch(() => undefined);
+			await post(fetch, order.stopped, {});
+		}
 		if (order?.refuse?.includes(op)) throw new RefusedError('NoMoney', 'too little');
 		if (order?.fail?.includes(op)) throw new Error('secret');
 		if (order?.steps) return run({ steps: order.steps });
@@ -324,11 +346,15 @@ for (const [db, barrier] of Object.entries(barriers)) {
 	const saga = orderSaga<Queryable>((...effect) => recordEffect(db, ...effect));
 	endpoints
 		.set(`/participant/${db}`, participant(barrier, handlers))
+		.set(`/participant/${db}-provider`, participant(barrier, { ...handlers, provider: providerOf() }))
+		.set(`/participant/${db}-impatient`, participant(barrier, { provider: providerOf(200) }))
 		.set(`/participant/${db}-hooked`, participant(hookedBarriers[db], handlers))
 		.set(`/saga/${db}`, saga.handler(barrier))
 		.set(`/check/${db}`, checkBack(barrier));
 	webEndpoints
 		.set(`/participant/${db}`, web.participant(barrier, handlers))
+		.set(`/participant/${db}-provider`, web.participant(barrier, { ...handlers, provider: providerOf() }))
+		.set(`/participant/${db}-impatient`, web.participant(barrier, { provider: providerOf(200) }))
 		.set(`/saga/${db}`, web.saga(saga, barrier))
 		.set(`/check/${db}`, web.checkBack(barrier));
 }

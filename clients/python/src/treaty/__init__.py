@@ -25,7 +25,7 @@ from ._errors import (
     rollback_hung,
 )
 from ._once import Once
-from ._participant import Call, CheckBack, Participant, Response
+from ._participant import Call, CheckBack, Participant, Provider, Response
 from ._saga import AsyncSagaRun, SagaFunction, SagaRun, Step, saga
 
 __all__ = [
@@ -44,6 +44,7 @@ __all__ = [
     "Message",
     "Once",
     "Participant",
+    "Provider",
     "Refused",
     "Rejected",
     "Response",

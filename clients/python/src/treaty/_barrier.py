@@ -25,6 +25,7 @@ from typing import Any, Literal, NamedTuple, cast
 
 from ._context import BarrierWork, current_binding, outside
 from ._coordinator import check_environment
+from ._deadline import sever_connection
 from ._direct.outside import own_sql
 from ._errors import Diagnosis, Error, Refused, Unknown, is_conflict, is_in_failed_transaction
 from ._io import as_async, run
@@ -212,6 +213,10 @@ class BaseBarrier[DB](ABC):
 
     def _check_flushed(self, db: DB) -> None:  # noqa: B027
         """Raises if an ORM holds changes that the commit would leave out."""
+
+    def _sever(self, db: DB) -> None:
+        """Takes the connection from a synchronous handler that is still running in another thread."""
+        sever_connection(db)
 
     def ddl(self) -> list[str]:
         """The statements that create the barrier table, for a migration."""
@@ -601,6 +606,10 @@ class BaseBarrier[DB](ABC):
             attempt.row_id = row_id
         await store(db)
         attempt.row_id = 0
+
+    async def _is_cancelled(self, row: Row) -> bool:
+        async with self._begin() as db:
+            return await self._select(db, "reason", self.table, row._replace(op="cancel")) == "cancel"
 
     async def _sender_committed(self, xid: str) -> bool:
         async with self._begin() as db:

@@ -38,6 +38,7 @@ from ._context import (
 )
 from ._coordinator import Coordinator, Settings, in_test_mode
 from ._dependency import in_dependency
+from ._deadline import TIMEOUT_HEADER
 from ._errors import (
     Conflict,
     Error,
@@ -651,6 +652,7 @@ class AsyncClient:
         timeout: float,
     ) -> Any:
         query = urlencode({"gid": xid, "trans_type": "tcc", "branch_id": branch, "op": "try"})
+        own_headers = {"Idempotency-Key": f"{xid}/{branch}/try", TIMEOUT_HEADER: str(_ms(timeout))}
         subject = f"try of {xid} at {without_secrets(url)}"
         try:
             try:
@@ -659,7 +661,7 @@ class AsyncClient:
                         _participants.request,
                         url + ("&" if "?" in url else "?") + query,
                         b"" if data is None else encode(data),
-                        {**(headers or {}), **xid_headers(), "Idempotency-Key": f"{xid}/{branch}/try"},
+                        {**(headers or {}), **xid_headers(), **own_headers},
                         timeout,
                     )
                 )

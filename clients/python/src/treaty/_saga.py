@@ -577,7 +577,7 @@ class _SagaEndpoint[DB](Endpoint[DB]):
             raise TypeError("a saga must be `async def` if, and only if, the barrier is an AsyncBarrier")
         self._function = function
 
-    async def _answer(self, row: Row, body: bytes) -> Response:
+    async def _answer(self, row: Row, body: bytes, deadline: float | None) -> Response:
         this_pass = None
         with suppress(ValueError, KeyError, TypeError):
             this_pass = _Pass(self._barrier, row, body, self._function)

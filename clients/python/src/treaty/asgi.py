@@ -367,6 +367,5 @@ class App:
         body = await _read_body(receive)
         if body is None:
             return
-        await _respond(
-            send, await self._endpoint.handle_async(scope["method"], scope["query_string"].decode("latin-1"), body)
-        )
+        query, headers = scope["query_string"].decode("latin-1"), dict(_headers(scope))
+        await _respond(send, await self._endpoint.handle_async(scope["method"], query, body, headers))

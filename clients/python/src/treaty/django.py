@@ -410,7 +410,9 @@ def view(endpoint: Endpoint[Any]) -> Callable[[HttpRequest], HttpResponse]:
     """A Participant or CheckBack as a view, exempt from CSRF and ATOMIC_REQUESTS."""
 
     def handle(request: HttpRequest) -> HttpResponse:
-        return _http(endpoint.handle(request.method or "", request.META.get("QUERY_STRING", ""), request.body))
+        return _http(
+            endpoint.handle(request.method or "", request.META.get("QUERY_STRING", ""), request.body, request.headers)
+        )
 
     for alias in connections:
         transaction.non_atomic_requests(alias)(handle)
@@ -428,6 +430,16 @@ class Barrier(_barrier.Barrier[BaseDatabaseWrapper]):
         with connections[self._using].cursor() as cursor:  # MySQL has no DDL in atomic()
             for statement in statements:
                 cursor.execute(statement)
+
+    def _sever(self, db: BaseDatabaseWrapper) -> None:
+        raw = db.connection
+        super()._sever(raw)
+        if pool := getattr(db, "pool", None):
+            # As db.close(), but the flags come first, so that the handler cannot connect again in between.
+            db.closed_in_transaction = db.needs_rollback = True
+            with raw.lock:
+                raw.pgconn.finish()
+            pool.putconn(raw)
 
     @contextmanager
     def transaction(self) -> Iterator[BaseDatabaseWrapper]:

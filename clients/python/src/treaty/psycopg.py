@@ -7,11 +7,18 @@ Use Connection or AsyncConnection in place of psycopg's, or as a pool's
 import sys
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Generator, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, nullcontext, suppress
+from contextlib import (
+    AbstractAsyncContextManager,
+    ExitStack,
+    asynccontextmanager,
+    contextmanager,
+    nullcontext,
+    suppress,
+)
 from functools import cached_property, partial
 from inspect import isgeneratorfunction, signature
 from typing import TYPE_CHECKING, Any, cast
-from weakref import proxy
+from weakref import WeakKeyDictionary, proxy
 
 import psycopg
 from psycopg.abc import PQGen
@@ -479,12 +486,22 @@ class Barrier(_barrier.Barrier[psycopg.Connection[Any]]):
     def __init__(self, pool: "ConnectionPool[Any]", table: str = "barrier") -> None:
         super().__init__("postgresql", table)
         self._pool = pool
+        self._leases: WeakKeyDictionary[psycopg.Connection[Any], Callable[[], None]] = WeakKeyDictionary()
+
+    def _sever(self, db: psycopg.Connection[Any]) -> None:
+        super()._sever(db)
+        with db.lock:
+            db.pgconn.finish()
+        self._leases[db]()  # the pool replaces a closed connection
 
     @contextmanager
     def transaction(self) -> Iterator[psycopg.Connection[Any]]:
         """A new local transaction. It commits at the end, or rolls back and re-raises."""
-        with self._pool.connection() as db, db.transaction(), _no_silent_rollback():
-            yield db
+        with ExitStack() as lease:
+            db = lease.enter_context(self._pool.connection())
+            self._leases[db] = lease.close
+            with db.transaction(), _no_silent_rollback():
+                yield db
 
     def execute(self, db: psycopg.Connection[Any], sql: str, values: Sequence[str]) -> _barrier.Result:
         """Runs a statement that has ? for each value."""

@@ -13,6 +13,7 @@ from . import _barrier, _raw, _session
 from ._sessions import attempt
 from ._context import WRITE, current_binding, current_xid
 from ._coordinator import check_environment, in_test_mode
+from ._deadline import sever_connection
 from ._direct.links import query_of
 from ._direct.session import iterate
 from ._errors import Error
@@ -233,6 +234,9 @@ class Barrier(_barrier.Barrier[Connection]):
 
     def _check_flushed(self, db: Connection) -> None:
         _session.check_flushed(db)
+
+    def _sever(self, db: Connection) -> None:
+        sever_connection(db.connection)
 
     @contextmanager
     def transaction(self) -> Iterator[Connection]:

@@ -28,6 +28,7 @@ from ._calls.frameworks import EXECUTION, note_handled_exception, watch_flask
 from ._calls.wire import SAFE_METHODS
 from ._context import Binding, current_binding, incoming_xid, use
 from ._coordinator import check_environment
+from ._deadline import TIMEOUT_HEADER
 from ._errors import Error, InvalidXid
 from ._io import BlockingIO, run
 from ._once import BODY_MAX, FAILED, Once, OnceCall
@@ -291,6 +292,5 @@ class App:
         body = environ["wsgi.input"].read(length)
         if len(body) != length:
             return _respond(start_response, error_response(400, "BadRequest", "incomplete body"))
-        return _respond(
-            start_response, self._endpoint.handle(environ["REQUEST_METHOD"], environ.get("QUERY_STRING", ""), body)
-        )
+        query, headers = environ.get("QUERY_STRING", ""), {TIMEOUT_HEADER: environ.get("HTTP_TX_TIMEOUT", "")}
+        return _respond(start_response, self._endpoint.handle(environ["REQUEST_METHOD"], query, body, headers))

@@ -3,6 +3,8 @@ import { randomBytes } from 'node:crypto';
 
 export const CALL_HEADER = 'tx-call';
 export const RECEIPT_HEADER = 'tx-receipt';
+/** On a try or a delivery: the milliseconds for which its sender waits. */
+export const TIMEOUT_HEADER = 'tx-timeout';
 // The value of each of these marks is the call's token.
 export const READ_ONLY_HEADER = 'tx-read-only';
 export const THROWN_HEADER = 'tx-thrown';

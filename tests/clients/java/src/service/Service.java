@@ -1,9 +1,11 @@
 package service;
 
+import com.zaxxer.hikari.HikariDataSource;
 import java.net.URI;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -115,12 +117,12 @@ public class Service {
     Barriers barriers(Treaty treaty) {
         Map<String, Barrier> barriers = new HashMap<>();
         Map.of("postgresql", "POSTGRESQL_URL", "mysql", "MYSQL_URL").forEach((name, variable) -> {
-            DataSource pool = Pools.of(variable, 5);
+            DataSource pool = refilling(Pools.of(variable, 5));
             var barrier = new Barrier(new SpringTransactions(new JdbcTransactionManager(pool), pool), treaty.json());
             barrier.createTable();
             barriers.put(name, barrier);
             barriers.put(name + "-jdbc", new Barrier(LocalTransactions.of(pool), treaty.json()));
-            DataSource hooked = treaty.hook(Pools.of(variable.replace("_URL", "_PROXY_URL"), 10));
+            DataSource hooked = treaty.hook(refilling(Pools.of(variable.replace("_URL", "_PROXY_URL"), 10)));
             barriers.put(name + "-hooked",
                     new Barrier(new SpringTransactions(new JdbcTransactionManager(hooked), hooked), treaty.json()));
         });
@@ -133,8 +135,19 @@ public class Service {
         return barriers.byName().entrySet().stream().map(entry -> TreatyRoutes.participant(
                         "/participant/" + entry.getKey(), entry.getValue().participant().onTry(operation)
                                 .onConfirm(operation).onCancel(operation).onAction(operation).onCompensate(operation))
+                        .and(TreatyRoutes.participant("/participant/" + entry.getKey() + "-provider",
+                                entry.getValue().participant().onTry(operation).onConfirm(operation).onCancel(operation)
+                                        .provider(new Bank(Duration.ofMinutes(1)))))
+                        .and(TreatyRoutes.participant("/participant/" + entry.getKey() + "-impatient",
+                                entry.getValue().participant().provider(new Bank(Duration.ofMillis(200)))))
                         .and(TreatyRoutes.checkBack("/check/" + entry.getKey(), entry.getValue())))
                 .reduce(RouterFunction::and).orElseThrow();
+    }
+
+    /** Without a minimum, HikariCP replaces no closed connection for a thread that already waits. */
+    private static DataSource refilling(HikariDataSource pool) {
+        pool.setMinimumIdle(1);
+        return pool;
     }
 
     private static Object operate(Participant.Call call, Steps steps) throws Exception {
@@ -145,6 +158,13 @@ public class Service {
         }
         if (data.text("call") != null) {
             post(data.text("call"));
+        }
+        if (data.text("stopped") != null) {
+            try {
+                Thread.sleep(Duration.ofHours(1));
+            } catch (InterruptedException e) {
+                post(data.text("stopped"));
+            }
         }
         if (data.texts("refuse").contains(call.op())) {
             throw new RefusedException("NoMoney", "too little");

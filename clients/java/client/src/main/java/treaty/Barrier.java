@@ -9,6 +9,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.BiFunction;
 import treaty.BarrierTables.Key;
 import treaty.BarrierTables.Verdict;
 import treaty.internal.Backoff;
@@ -149,15 +150,10 @@ public final class Barrier {
             result = local.behind(() -> work.run(local.transaction.connection(), json));
         } catch (Exception e) {
             local.checkConflicts(e);
-            String name = e.getClass().getSimpleName();
-            throw isDecline(key, e) ? new RefusedException(Objects.toString(e.getMessage(), name), null, name, e) : e;
+            throw refusalOr(key, e);
         }
         local.checkConflicts(null);
-        if (Boolean.FALSE.equals(result)) {
-            throw new FalseResultException("the participant's " + key.op() + " has returned false, which counts as a failure;"
-                    + " throw RefusedException to refuse a try or a saga's action, or return null or an object for a success");
-        }
-        Response response = Response.ok(result == null ? null : json.write(result));
+        Response response = success(key, result);
         boolean stores = !response.json().equals("{}");
         if (stores && !keepsResults) {
             throw new UnstorableResultException("the barrier cannot store the result; create the table " + table
@@ -171,6 +167,71 @@ public final class Barrier {
             });
         }
         return response;
+    }
+
+    private Response success(Key key, Object result) {
+        if (Boolean.FALSE.equals(result)) {
+            throw new FalseResultException("the participant's " + key.op() + " has returned false, which counts as a failure;"
+                    + " throw RefusedException to refuse a try or a saga's action, or return null or an object for a success");
+        }
+        return Response.ok(result == null ? null : json.write(result));
+    }
+
+    /** Follows a TCC call that has passed the barrier with that response. `calls` makes the argument of a hook. */
+    Response callProvider(Key key, Provider provider, Response passed,
+            BiFunction<Deadline, JsonMapper, Participant.Call> calls) {
+        Hooks hooks = hook -> {
+            var deadline = new Deadline(provider.timeout());
+            return Treaty.callOutside(() -> deadline.interrupting(() -> { }, () -> hook.run(calls.apply(deadline, json))));
+        };
+        Participant.Operation release = call -> {
+            provider.release(call);
+            return passed;
+        };
+        return answer(key, () -> switch (key.op()) {
+            case "try" -> authorize(key, hooks, provider::authorize, release, passed);
+            case "cancel" -> (Response) hooks.run(release);
+            default -> (Response) hooks.run(call -> {
+                provider.capture(call);
+                return passed;
+            });
+        });
+    }
+
+    /** A cancel commits its row before it releases. So without that row, its release follows the authorization. */
+    private Response authorize(Key key, Hooks hooks, Participant.Operation authorize, Participant.Operation release,
+            Response passed) throws Exception {
+        String what = "looking for the cancel of " + key.xid();
+        Response late = Response.error(409, "Suspended", "the branch is already rolled back");
+        if (transact(what, tables -> tables.isCancelled(key))) {
+            return late;
+        }
+        Object result = null;
+        Exception failure = null;
+        try {
+            result = hooks.run(authorize);
+        } catch (Exception e) {
+            failure = e;
+        }
+        try {
+            if (transact(what, tables -> tables.isCancelled(key))) {
+                hooks.run(release);
+                return late;
+            }
+        } catch (Exception e) {
+            throw new IllegalStateException("the authorization " + key.xid() + "/" + key.branch()
+                    + " may be held after its cancel; check it at the provider", e);
+        }
+        if (failure != null) {
+            throw refusalOr(key, failure);
+        }
+        return result == null ? passed : success(key, result);
+    }
+
+    private static Exception refusalOr(Key key, Exception error) {
+        String name = error.getClass().getSimpleName();
+        return isDecline(key, error) ? new RefusedException(Objects.toString(error.getMessage(), name), null, name, error)
+                : error;
     }
 
     /** A confirm, cancel, compensation or consumer must not decline, because its transaction is already decided. */
@@ -195,13 +256,22 @@ public final class Barrier {
         });
     }
 
-    /** Turns a repeat of a running call away before it takes a connection, and turns exceptions into responses. */
+    /** Turns a repeat of a running call away before it takes a connection. */
     private Response serve(Key key, Computation<Response, Exception> call) {
         for (Long since; (since = runningSince.putIfAbsent(key.work(), System.nanoTime())) != null;) {
             if (System.nanoTime() - since > QUICK_CALL.toNanos() || !Backoff.sleep(10)) {
                 return inProgress(key);
             }
         }
+        try {
+            return answer(key, call);
+        } finally {
+            runningSince.remove(key.work());
+        }
+    }
+
+    /** Turns exceptions into responses. */
+    private Response answer(Key key, Computation<Response, Exception> call) {
         try {
             return call.call();
         } catch (RefusedException refusal) {
@@ -214,13 +284,13 @@ public final class Barrier {
             }
             if (e instanceof PartialWorkException || e instanceof UnstorableResultException) {
                 return Response.error(500, "Internal", e.getMessage());
+            } else if (e instanceof Deadline.Exceeded) {
+                return Response.error(500, "Timeout", e.getMessage());
             } else if (e instanceof FalseResultException) {
                 return Response.error(500, RETURNED_FALSE, e.getMessage());
             }
             String message = key.op() + " failed with " + e.getClass().getName() + "; see the participant's log";
             return Response.error(500, "Internal", message, key.op().equals("try") && Treaty.isConflict(e));
-        } finally {
-            runningSince.remove(key.work());
         }
     }
 
@@ -306,6 +376,11 @@ public final class Barrier {
 
     private interface Statements<T> {
         T run(BarrierTables tables) throws SQLException;
+    }
+
+    /** Runs a provider's method within its timeout. */
+    private interface Hooks {
+        Object run(Participant.Operation hook) throws Exception;
     }
 
     private interface Guarded<T, E extends Exception> {

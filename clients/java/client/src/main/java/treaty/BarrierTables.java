@@ -151,6 +151,10 @@ final class BarrierTables {
         return reason;
     }
 
+    boolean isCancelled(Key key) throws SQLException {
+        return "cancel".equals(find("reason", table, key, "cancel", ""));
+    }
+
     boolean hasRow(Key key, String id) throws SQLException {
         return id.equals(find("id", table, key, key.op(), ""));
     }

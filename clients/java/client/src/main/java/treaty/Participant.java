@@ -1,6 +1,7 @@
 package treaty;
 
 import java.sql.Connection;
+import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
@@ -14,16 +15,20 @@ import java.util.function.UnaryOperator;
  * action never ran does nothing, and fences that call out. A participant does not authenticate its callers.
  */
 public final class Participant {
+    private static final List<String> TCC_OPS = List.of("try", "confirm", "cancel");
+
     private final Barrier barrier;
     private final Map<String, Operation> operations = new ConcurrentHashMap<>();
     private volatile boolean requireTry;
+    private volatile Provider provider;
 
     /** Work in the barrier's local transaction, which it must neither commit nor roll back. */
     @FunctionalInterface
     public interface Operation {
         /**
          * Returns the JSON response, or null. Any exception rolls back: a {@link RefusedException} is final, and the
-         * coordinator retries after others. A bare {@code false} is such another failure.
+         * coordinator retries after others. A bare {@code false} is such another failure. At the timeout of a
+         * try or a delivery, the thread is interrupted and the connection is closed.
          */
         Object run(Call call) throws Exception;
     }
@@ -61,6 +66,13 @@ public final class Participant {
         return on("compensate", operation);
     }
 
+    /** Calls an outside service after each TCC operation. The operations for try, confirm and cancel are then optional. */
+    public Participant provider(Provider calls) {
+        provider = calls;
+        TCC_OPS.forEach(op -> operations.putIfAbsent(op, call -> null));
+        return requireTry();
+    }
+
     /** Refuses a confirm without a try, for a try that runs elsewhere behind the same barrier table. */
     public Participant requireTry() {
         requireTry = true;
@@ -85,8 +97,15 @@ public final class Participant {
         if (operation == null) {
             return Barrier.Response.error(400, "BadRequest", "this participant has no such operation");
         }
-        return barrier.call(key, requireTry,
-                (connection, json) -> operation.run(new Call(key, headers, body, connection, json)));
+        Deadline deadline = Deadline.of(headers.apply(Deadline.HEADER));
+        Barrier.Response response = barrier.call(key, requireTry, (connection, json) -> {
+            var call = new Call(key, headers, body, connection, json, deadline);
+            return deadline == null ? operation.run(call) : deadline.limit(key.op(), connection, () -> operation.run(call));
+        });
+        if (provider == null || response.status() != 200 || !TCC_OPS.contains(key.op())) {
+            return response;
+        }
+        return barrier.callProvider(key, provider, response, (limit, json) -> new Call(key, headers, body, null, json, limit));
     }
 
     /** MySQL would truncate a longer value and ignore trailing spaces, and so confuse two calls. */
@@ -106,9 +125,11 @@ public final class Participant {
         private final String body;
         private final Connection connection;
         private final JsonMapper json;
+        private final Deadline deadline;
 
         private Call(BarrierTables.Key key, UnaryOperator<String> headers, String body, Connection connection,
-                JsonMapper json) {
+                JsonMapper json, Deadline deadline) {
+            this.deadline = deadline;
             this.key = key;
             this.headers = headers;
             this.body = body;
@@ -124,6 +145,16 @@ public final class Participant {
         /** Returns the branch or saga task. */
         public String branchId() {
             return key.branch();
+        }
+
+        /** Is the same in all calls of a branch. Pass it to outside services as the idempotency key. */
+        public String key() {
+            return key.xid() + "/" + key.branch();
+        }
+
+        /** Returns the time until the call's timeout, or null if it has none. Pass it to clients that ignore interrupts. */
+        public Duration timeLeft() {
+            return deadline == null ? null : deadline.left().plusMillis(1); // many clients take 0 for no limit
         }
 
         /** Returns the operation, such as {@code try}. */
@@ -143,6 +174,9 @@ public final class Participant {
 
         /** Returns the local transaction's connection. Spring's JdbcTemplate and repositories use it by themselves. */
         public Connection connection() {
+            if (connection == null) {
+                throw new IllegalStateException("a provider's call has no local transaction; write in onTry and the like");
+            }
             return connection;
         }
     }

@@ -109,6 +109,8 @@ public final class Tcc {
         headers.forEach(request::setHeader);
         Http.XID_HEADERS.forEach(name -> request.setHeader(name, xid));
         request.setHeader("Idempotency-Key", xid + "/" + branch + "/try");
+        Duration limit = Objects.requireNonNullElse(timeout, Duration.ofSeconds(30));
+        request.setHeader(Deadline.HEADER, Long.toString(limit.toMillis()));
         if (data != null) {
             request.setHeader("Content-Type", "application/json");
         }
@@ -116,7 +118,7 @@ public final class Tcc {
         String unknown = "try of " + xid + ": outcome unknown: ";
         HttpResponse<String> response;
         try {
-            response = Http.send(PARTICIPANTS, request, Objects.requireNonNullElse(timeout, Duration.ofSeconds(30)));
+            response = Http.send(PARTICIPANTS, request, limit);
         } catch (IOException e) {
             throw new UnknownOutcomeException(unknown + e, xid, null, null, e);
         } catch (InterruptedException e) {

@@ -1,0 +1,52 @@
+"""The time limit of a participant's call, and the means to take a connection from work that exceeds it."""
+
+import logging
+import os
+import re
+import socket
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any
+
+log = logging.getLogger("treaty")
+
+TIMEOUT_HEADER = "TX-Timeout"
+
+
+def deadline_of(headers: Mapping[str, str]) -> float | None:
+    """When the sender of a request stops waiting, by time.monotonic(). None if it has not said."""
+    value = next((value for name, value in headers.items() if name.lower() == TIMEOUT_HEADER.lower()), "")
+    return time.monotonic() + int(value) / 1000 if re.fullmatch("[1-9][0-9]{0,8}", value) else None
+
+
+def sever_connection(connection: Any) -> None:
+    """Makes the server roll back a DBAPI connection that another thread may be using. SQLite has no socket."""
+    owner = getattr(connection, "_sock", connection)  # PyMySQL has no fileno()
+    if not hasattr(owner, "fileno"):
+        return
+    with socket.socket(fileno=os.dup(owner.fileno())) as duplicate:
+        duplicate.shutdown(socket.SHUT_RDWR)
+    if hasattr(connection, "detach"):  # the proxy of SQLAlchemy's pool, which frees its place
+        connection.detach()
+
+
+@contextmanager
+def severing(seconds: float, sever: Callable[[], None]) -> Iterator[None]:
+    """Runs `sever` in a thread if the body takes longer. It never runs after the body's exit."""
+
+    def fire() -> None:
+        try:
+            sever()
+        except Exception as error:
+            log.warning("cannot disconnect a handler that has exceeded its timeout: %s", error)
+
+    timer = threading.Timer(seconds, fire)
+    timer.daemon = True
+    timer.start()
+    try:
+        yield
+    finally:
+        timer.cancel()
+        timer.join()

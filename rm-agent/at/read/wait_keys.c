@@ -215,6 +215,18 @@ static int await_without_session(struct at_wait *wait, uint64_t max_ms,
 					   rc == E_CONFLICT ? E_AGAIN : rc, c);
 }
 
+/* The answer to a wait may have lain unread while the session slept, and then makes an undo look
+ * younger than it is. Each age that treatyd has reported since the keys were free is a lower bound. */
+static void refresh_undo_age(struct at_wait *wait)
+{
+	struct at_wait again = *wait;
+	struct agent_conflict c = { 0 };
+
+	if (wait->has_slept && check_kept_keys(&again, 0, &c) == OK &&
+	    again.undo_age_us > wait->undo_age_us)
+		wait->undo_age_us = again.undo_age_us;
+}
+
 /* Waits for at->local.keys. E_AGAIN: their holder is rolling back. */
 static int await_keys(struct at_wait *wait, struct key_wait *k,
 		      struct agent_conflict *c)
@@ -241,6 +253,7 @@ static int await_keys(struct at_wait *wait, struct key_wait *k,
 		rc = at_wait_for_keys(wait, max_ms, 0, c);
 		if (rc != OK || !wait->granted)
 			return rc != OK ? rc : at_fail_conflict(at, E_AGAIN, c);
+		refresh_undo_age(wait);
 	}
 	return OK;
 }

@@ -101,11 +101,17 @@ struct sagas_hooks {
 	/* Handles RQ_SAGA_*, RQ_MACHINE_* and RQ_OUTCOME. One unit. */
 	int (*request)(struct core *c, const struct request *rq);
 	/* Does the request repeat an answer that this completed saga accepted?
-	 * OK if so, E_NOTFOUND if not, or E_NOMEM. */
+	 * OK if so, E_TIMEOUT if its step timed out, else E_NOTFOUND; or E_NOMEM. */
 	int (*repeats)(struct core *c, const struct request *rq,
 		       const struct tomb *tomb);
 	/* One unit of pending work: 1 done, 0 there is none, or E_NOMEM. */
 	int (*unit)(struct core *c);
+	/* The step is out of memory: drops the effects that .unit would have handled. */
+	void (*abandon)(struct core *c);
+	/* Checks the REGISTER of a delivery to a saga. With OK, *participant is the one
+	 * for its branch, or empty if it was refused. E_NOMEM; E_AGAIN as of recall_key(). */
+	int (*admit)(struct core *c, struct gtx *g, const struct request *rq,
+		     struct bytes *participant);
 	/* Frees what the previous step buried. */
 	void (*sweep)(struct core *c);
 	void (*check)(const struct core *c);

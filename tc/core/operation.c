@@ -456,6 +456,27 @@ int operate(struct core *c, const struct request *rq,
 		rq->in_bulk ? 0 : answer_about_rests_on(c, op.answer->gtx));
 }
 
+int operation_try(struct core *c, const struct request *rq,
+		  int (*handle)(struct core *, const struct request *),
+		  struct answer *out)
+{
+	struct request dry = *rq;
+	struct operation op = { .rq = &dry, .mark = c->fx.n };
+	int rc;
+
+	REQUIRE(!c->operation && !c->personal);
+	dry.dry_run = true;
+	c->operation = &op;
+	rc = handle(c, &dry);
+	c->operation = NULL;
+	REQUIRE(rc == E_NOMEM || rc == E_AGAIN);
+	if (!op.answer)
+		return rc;
+	fx_undo(&c->fx, op.mark);
+	*out = *op.answer;
+	return OK;
+}
+
 /* ---- a service's request from a person ---- */
 
 bool is_personal(const struct request *rq)

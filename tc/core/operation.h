@@ -35,6 +35,13 @@ bool is_operated(const struct request *rq);
 /* handle_request() for those that do. One unit. */
 MUST_CHECK int operate(struct core *c, const struct request *rq,
 		       int (*handle)(struct core *, const struct request *));
+/* A dry run inside the unit of another request, which answers nobody. With OK, *out has
+ * the answer that `handle` would give. E_NOMEM, or E_AGAIN as of recall_key().
+ * `handle` must not have to wait for numbers. */
+MUST_CHECK int operation_try(struct core *c, const struct request *rq,
+			     int (*handle)(struct core *,
+					   const struct request *),
+			     struct answer *out);
 /* One operation is under way and will be answered so. OK, with what it adds to
  * the answer and which row that rests on; or E_NOMEM. */
 MUST_CHECK int operation_note(struct core *c, struct answer *a,

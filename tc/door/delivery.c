@@ -1,6 +1,7 @@
 #include "tc/door/delivery.h"
 
 #include "base/wire/payload.h"
+#include "tc/core/parts/saga_target.h"
 #include "tc/door/participant.h"
 
 static int refuse_delivery(struct buf *why, const char *text)
@@ -47,12 +48,36 @@ static int type_from_header(struct request *q, struct arena *arena,
 	return buf_error(&data);
 }
 
+bool delivery_is_for_saga(const struct request *q)
+{
+	return q->type == RQ_REGISTER && q->mode == MODE_MSG && !q->topic &&
+	       is_saga_target(q->resource);
+}
+
+int delivery_saga_request(struct request *out, const struct request *q,
+			  struct arena *arena, struct buf *why)
+{
+	struct saga_payload payload;
+	int rc = saga_payload_read(&payload, arena, q->resource,
+				   q->application_data, why);
+
+	if (rc == OK)
+		*out = payload.request;
+	return rc;
+}
+
 int delivery_check(struct request *q, struct arena *arena, struct buf *why)
 {
 	struct payload payload;
 
 	if (q->type != RQ_SUBSCRIBE &&
 	    (q->type != RQ_REGISTER || q->mode != MODE_MSG))
+		return OK;
+	if (q->type == RQ_SUBSCRIBE && is_saga_target(q->resource))
+		return refuse_delivery(
+			why, "a topic cannot start or answer sagas; send the "
+			     "delivery to this target itself");
+	if (delivery_is_for_saga(q))
 		return OK;
 	if (!payload_read(&payload, q->application_data))
 		return refuse_delivery(why, "the typed payload is malformed");

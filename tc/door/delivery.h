@@ -20,4 +20,12 @@
 MUST_CHECK int delivery_check(struct request *q, struct arena *arena,
 			      struct buf *why);
 
+/* Does it register a delivery to a target of tc/core/parts/saga_target.h? */
+bool delivery_is_for_saga(const struct request *q);
+/* The start or answer that such a delivery will make, which needs the checks of a
+ * direct one. OK, E_NOMEM, or E_INVALID with *why. */
+MUST_CHECK int delivery_saga_request(struct request *out,
+				     const struct request *q,
+				     struct arena *arena, struct buf *why);
+
 #endif

@@ -231,6 +231,36 @@ static void waits_for_an_answer(struct life *s)
 	assert_int_equal(ask(s, yes)->err, E_STATE);
 }
 
+/* An attempt that meets the fault is lost, so only the outcome is the same. */
+static void starts_and_answers_with_the_commit(struct life *s)
+{
+	static const char *const deliveries[][2] = {
+		{ "sagas:start",
+		  "{\"business_key\":\"c\",\"definition\":{\"name\":\"w\",\"steps\":["
+		  "{\"name\":\"a\",\"wait_for_answer_ms\":600000}]}}" },
+		{ "sagas:complete",
+		  "{\"business_key\":\"c\",\"step\":\"a\",\"result\":1}" },
+	};
+	struct request rq = { .type = RQ_REGISTER, .mode = MODE_MSG };
+
+	s->d->core->fx.arena.chunk_size = 1;
+	s->d->auto_store = true;
+	give(s, (struct event){ .type = EV_READY });
+	rq.xid = ask(s, (struct request){ .type = RQ_BEGIN })->xid;
+	for (size_t i = 0; i < ARRAY_LEN(deliveries); i++) {
+		rq.resource = bytes_of(deliveries[i][0]);
+		rq.application_data = bytes_of(deliveries[i][1]);
+		assert_int_equal(ask(s, rq)->err, OK);
+	}
+	(void)ask(s, (struct request){ .type = RQ_COMMIT, .xid = rq.xid });
+	desk_pass(s->d, 4 * s->d->config.command_timeout_ms);
+	assert_int_equal(s->d->n_commands, 0);
+	assert_int_equal(s->d->n_replies, 4);
+	assert_int_equal(s->d->n_archives, 2);
+	assert_int_equal(s->d->archives[0].status, GTX_COMMITTED);
+	assert_int_equal(s->d->archives[1].status, GTX_COMMITTED);
+}
+
 static void live(struct life *s)
 {
 	saga_desk_use(s->d);
@@ -279,6 +309,19 @@ static void test_every_allocation_may_fail_once(void **state)
 	assert_true(sum.n > 250 && sum.refused > 100 && sum.later > 50);
 	sum = sweep_life(&config, live_tight);
 	assert_true(sum.n > 1000 && sum.refused > 100 && sum.later > 50);
+}
+
+static void test_a_delivery_to_a_saga_outlasts_every_fault(void **state)
+{
+	struct core_config config = small();
+	struct sweep sum = { 0 };
+	struct traces said;
+
+	(void)state;
+	while (live_with(&config, starts_and_answers_with_the_commit, sum.n,
+			 &said, &sum))
+		sum.n++;
+	assert_true(sum.refused > 20 && sum.later > 20);
 }
 
 /* ---- loading ---- */
@@ -383,6 +426,8 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_every_allocation_may_fail_once),
+		cmocka_unit_test(
+			test_a_delivery_to_a_saga_outlasts_every_fault),
 		cmocka_unit_test(test_loading_leaves_no_trace_either),
 	};
 

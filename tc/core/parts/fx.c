@@ -19,7 +19,7 @@ void fx_fini(struct fx *fx)
 void fx_reset(struct fx *fx)
 {
 	arena_reset(&fx->arena);
-	fx->n = 0;
+	fx->n = fx->n_outgoing = 0;
 	fx->failed = false;
 }
 

@@ -24,6 +24,7 @@ struct fx {
 	struct effect *items;
 	size_t n;
 	size_t cap;
+	size_t n_outgoing; /* so many at the front are not for the core itself */
 	bool failed;
 	struct effect nowhere; /* what fx_add() gives on no memory */
 };

@@ -4,6 +4,7 @@
 #include "base/hash.h"
 #include "base/url.h"
 #include "base/wire/xa_gid.h"
+#include "tc/core/parts/saga_target.h"
 
 /*
  * Invariants, checked by peers_check():
@@ -289,6 +290,12 @@ void lane_put(struct peers *ps, struct lane *lane)
 
 /* ---- who may take what ---- */
 
+/* Does the coordinator serve it, by calling a URL or by itself? */
+static bool is_called(struct bytes resource)
+{
+	return url_is_http(resource) || is_saga_target(resource);
+}
+
 static bool serves(const struct peer_link *link, const struct lane *lane)
 {
 	const struct peer *p = link->peer;
@@ -311,7 +318,7 @@ bool lane_served(const struct lane *lane)
 
 bool lane_lacks_agent(const struct lane *lane)
 {
-	return !url_is_http(lane->resource->name) && !lane_served(lane);
+	return !is_called(lane->resource->name) && !lane_served(lane);
 }
 
 static bool has_place(const struct peers *ps, const struct peer *p)
@@ -608,7 +615,7 @@ static int stage_links(struct peers *ps, const struct peer_up *up,
 	for (size_t i = 0; i < up->n_resources; i++) {
 		struct peer_link *link;
 
-		if (url_is_http(up->resources[i]))
+		if (is_called(up->resources[i]))
 			continue; /* nobody may take an origin's calls */
 		link = link_new(ps, up->resources[i]);
 		if (!link) {
@@ -708,7 +715,7 @@ static int call_origin(struct peers *ps, struct resource *r)
 	struct peer_link *link;
 	struct list links;
 
-	if (r->called || !url_is_http(r->name))
+	if (r->called || !is_called(r->name))
 		return OK;
 	link = link_new(ps, r->name);
 	if (!link)
@@ -879,9 +886,9 @@ void peers_left(struct peers *ps, struct peer *p, uint64_t wall_ms)
 static void check_origin(const struct resource *r)
 {
 	REQUIRE((r->called != NULL) ==
-		(url_is_http(r->name) && !list_empty(&r->lanes))); /* I4 */
+		(is_called(r->name) && !list_empty(&r->lanes))); /* I4 */
 	LIST_EACH(node, &r->links)
-		REQUIRE(!url_is_http(r->name) ||
+		REQUIRE(!is_called(r->name) ||
 			LINK_OF_RESOURCE(node)->peer == r->called);
 }
 

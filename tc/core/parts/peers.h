@@ -18,7 +18,7 @@
  *  - A resource that is an origin ("http://…") is nobody's to offer, or an agent
  *    could take other services' calls. While there are lanes of it, it has a
  *    peer of its own, made up (peer_is_url), that takes what is in them, whatever
- *    their application is.
+ *    their application is. So has each target of saga_target.h.
  *  - A lane without an application and with .at is for whoever has the
  *    resource.
  *  - A peer that stands in also takes the XA branches of its databases, but only

@@ -4,6 +4,7 @@
 #include "tc/core/sagas/engine.h"
 #include "tc/core/sagas/machine_ask.h"
 #include "tc/core/sagas/saga_ask.h"
+#include "tc/core/sagas/saga_delivery.h"
 #include "tc/core/sagas/saga_find.h"
 #include "tc/core/sagas/saga_load.h"
 #include "tc/core/sagas/saga_wait.h"
@@ -102,6 +103,13 @@ static int dispatch_request(struct core *c, const struct request *rq)
 	}
 }
 
+static int unit_runs_and_deliveries(struct core *c)
+{
+	int rc = unit_saga(c);
+
+	return rc == 0 ? unit_saga_delivery(c) : rc;
+}
+
 const struct sagas_hooks sagas_hooks = {
 	.init = sagas_init,
 	.fini = sagas_fini,
@@ -109,7 +117,9 @@ const struct sagas_hooks sagas_hooks = {
 	.ready = sagas_ready,
 	.request = dispatch_request,
 	.repeats = saga_answer_known,
-	.unit = unit_saga,
+	.unit = unit_runs_and_deliveries,
+	.abandon = saga_deliveries_abandon,
+	.admit = saga_delivery_admit,
 	.sweep = sagas_sweep,
 	.check = sagas_check,
 };

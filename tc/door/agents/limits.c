@@ -2,6 +2,7 @@
 
 #include "base/lock_key.h"
 #include "tc/core/core_view.h"
+#include "tc/door/delivery.h"
 
 /* ---- resources ---- */
 
@@ -251,11 +252,19 @@ int agents_limits_request(const struct app_key_record *key,
 			  const struct core *core, const struct request *rq,
 			  struct buf *why)
 {
+	struct request of_saga;
+	struct arena arena;
 	int rc = OK;
 
-	if (key->n_rules > 0)
+	arena_init(&arena, why->mem, 0);
+	if (delivery_is_for_saga(rq)) {
+		rc = delivery_saga_request(&of_saga, rq, &arena, why);
+		rq = &of_saga;
+	}
+	if (rc == OK && key->n_rules > 0)
 		rc = check_resources(key, core, rq, why);
 	if (rc == OK && key->own_only)
 		rc = check_own(key, core, rq, why);
+	arena_fini(&arena);
 	return rc;
 }

@@ -87,7 +87,7 @@ static bool is_for_consumer(const struct request *q)
 {
 	return (q->type == RQ_SUBSCRIBE ||
 		(q->type == RQ_REGISTER && q->mode == MODE_MSG)) &&
-	       !url_is_http(q->resource);
+	       !url_is_http(q->resource) && !delivery_is_for_saga(q);
 }
 
 static int check_target(const struct allow_list *list, struct arena *arena,
@@ -142,10 +142,15 @@ static int check_document(const struct allow_list *list, struct arena *arena,
 int agents_target_check(const struct allow_list *list, struct arena *arena,
 			struct request *q, struct buf *why)
 {
+	struct request of_saga;
 	int rc = check_target(list, arena, q, why);
 
 	if (rc == OK)
 		rc = delivery_check(q, arena, why);
+	if (rc == OK && delivery_is_for_saga(q)) {
+		rc = delivery_saga_request(&of_saga, q, arena, why);
+		q = &of_saga;
+	}
 	if (rc == OK && (q->type == RQ_MACHINE_PUT || q->type == RQ_SAGA_START))
 		rc = check_document(list, arena, q->text, why);
 	return rc;

@@ -1,7 +1,9 @@
 #include "tc/door/http/recipient.h"
 
 #include "base/wire/payload.h"
+#include "tc/core/parts/saga_target.h"
 #include "tc/door/delivery.h"
+#include "tc/door/http/machine_urls.h"
 #include "tc/door/http/reply.h"
 #include "tc/door/http/value.h"
 #include "tc/door/participant.h"
@@ -290,6 +292,45 @@ static bool read_payload(struct http_call *call, struct http_answer *answer,
 	return buf_error(&out) == OK;
 }
 
+/* The delivery gets the checks and the rights of a direct start or answer. Its headers
+ * are for the calls of the saga that it starts. */
+static bool read_saga_target(const struct http_api *api, struct http_call *call,
+			     struct http_answer *answer,
+			     const struct body_path *at,
+			     const struct delivery *d, struct request *request)
+{
+	const struct recipient to = { .headers = d->headers,
+				      .refused = d->refused };
+	const struct body_path data = { at, "data", 0 };
+	const struct body_path definition = { &data, "definition", 0 };
+	struct saga_payload payload;
+	struct bytes no_origin;
+	struct buf why;
+	int rc;
+
+	if (d->data_base64.data || d->content_type.data || d->tombstone)
+		return body_refuse(call, answer, at, "data",
+				   "the only payload of a delivery to a saga");
+	request->resource = d->to;
+	request->starter = call->actor.name;
+	request->own_only = !auth_allows(&call->actor, ACTION_READ);
+	if (d->headers.len + d->refused.len > 0 &&
+	    !recipient_urls(api, call, answer, at, &to, &no_origin,
+			    &request->participant))
+		return false;
+	buf_init(&why, &call->arena->as_mem);
+	rc = saga_payload_read(&payload, call->arena, d->to, d->data, &why);
+	if (rc == E_NOMEM) {
+		(void)http_no_memory(answer);
+		return false;
+	}
+	/* The core refuses a malformed payload. */
+	return rc != OK || payload.request.type != RQ_SAGA_START ||
+	       payload.request.text.len == 0 ||
+	       services_allowed(api, call, answer, &definition,
+				payload.request.text);
+}
+
 static bool read_target(const struct http_api *api, struct http_call *call,
 			struct http_answer *answer, const struct body_path *at,
 			const struct delivery *d, struct request *request)
@@ -301,12 +342,15 @@ static bool read_target(const struct http_api *api, struct http_call *call,
 	if ((d->to.len > 0) == (d->topic.len > 0))
 		return body_refuse(call, answer, at, "to",
 				   "given, or else \"topic\", but not both");
-	if (d->to.len > 0 && !url_is_http(d->to) && !begins_with_msg(d->to))
+	if (d->to.len > 0 && !url_is_http(d->to) && !begins_with_msg(d->to) &&
+	    !is_saga_target(d->to))
 		return body_refuse(
 			call, answer, at, "to",
-			"a URL, or \"msg:NAME\" for an agent's consumer");
+			"a URL, or \"msg:NAME\" for an agent's consumer, or \"sagas:start\", \"sagas:complete\" or \"sagas:refuse\"");
 	if (!read_schedule(call, answer, at, d->schedule_ms, request))
 		return false;
+	if (is_saga_target(d->to))
+		return read_saga_target(api, call, answer, at, d, request);
 	if (d->to.len > 0)
 		return recipient_any(api, call, answer, at, &to, &to.commit,
 				     d->to, &request->resource,

@@ -62,7 +62,8 @@ func keyOrRandom(key string) string {
 	if key != "" {
 		return key
 	}
-	return hex.EncodeToString(randomBytes(16))
+	// The prefix tells the coordinator that the caller has not chosen this key.
+	return "tx-resend." + hex.EncodeToString(randomBytes(16))
 }
 
 // request is a request to the coordinator that is safe to repeat.

@@ -316,6 +316,17 @@ struct core_start {
 	bool has_keys; /* the store has key rows */
 };
 
+/* The store's key table. */
+struct key_table_state {
+	uint64_t count;
+	uint64_t max;       /* keys_max; 0: no limit */
+	uint64_t oldest_ms; /* when the first key's transaction ended */
+};
+
+/* Reports the table's state, between steps. While it is full, new keys are refused. */
+void core_note_key_table(struct core *c, struct key_table_state table);
+struct key_table_state core_key_table(const struct core *c);
+
 /* A question to the store, about what is not in memory (recall.h). */
 struct recall {
 	uint64_t id;

@@ -190,6 +190,8 @@ static int handle_begin(struct core *c, const struct request *rq)
 	rc = request_key_known(c, rq, &known);
 	if (rc != OK || known)
 		return rc ? rc : request_key_answer(c, rq, known);
+	if (recall_refuses_keys(c, rq))
+		return request_refuse_full(c, rq, NULL, KEYS_FULL);
 	if (!ids_have(&c->ids, numbers_for(c, rq)))
 		return request_park(c, rq);
 	rc = begin_gtx(&g, c, rq);

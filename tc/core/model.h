@@ -62,6 +62,8 @@
 /* 4 is taken: version 0.2.0 keeps the inode of its store there. */
 #define META_WATERMARK 5  /* parts/ids.h; other rows may have a higher one */
 #define META_RELEASED  16 /* when the last hold ended; META_HOLD is in core.h */
+/* Key rows that ended before this time may have keys that no caller chose (recall.h). */
+#define META_CHOSEN_KEYS 32
 
 /* What a reply says; its texts are made when it leaves. */
 struct answer {
@@ -305,6 +307,8 @@ struct recalls {
 	size_t n, size;
 	uint64_t last_id;
 	bool store_has_keys;
+	struct key_table_state table; /* as the host last reported it */
+	uint64_t chosen_since_ms;     /* META_CHOSEN_KEYS; 0: no such row */
 	/* Of the request that is being handled */
 	struct recall question;
 	const struct recalled *answer; /* NULL: not asked yet */

@@ -5,13 +5,16 @@
 #include "tc/core/branch_count.h"
 #include "tc/core/dispatch.h"
 #include "tc/core/request.h"
+#include "tc/core/request_key.h"
 #include "tc/core/rows.h"
 
 #define RECALL_MS    3000
 #define WAITING_MAX  4096        /* requests */
 #define WAITING_SIZE (64u << 20) /* bytes of them */
 #define LEAVING_MAX  1024        /* tombstones; then their rows are forced */
-#define KEY_SEED     0x7472656174790002u /* part of the store's format */
+#define RESEND_ROWS_MS                                                         \
+	60000 /* META_CHOSEN_KEYS moves in steps of this length */
+#define KEY_SEED 0x7472656174790002u /* part of the store's format */
 
 /* The name of the key row with a run's answers. It is not UTF-8, so no machine or
  * application has it. */
@@ -315,16 +318,63 @@ void recalls_fini(struct core *c)
 
 /* ---- from memory to the store ---- */
 
-static void put_key_row(struct core *c, const struct tomb *tomb,
-			const struct saga_key *key, struct bytes answers)
+void core_note_key_table(struct core *c, struct key_table_state table)
+{
+	c->recalls.table = table;
+}
+
+struct key_table_state core_key_table(const struct core *c)
+{
+	return c->recalls.table;
+}
+
+bool recall_refuses_keys(const struct core *c, const struct request *rq)
+{
+	const struct recalls *r = &c->recalls;
+	const bool saga = rq->type == RQ_SAGA_START;
+	const struct bytes key = saga ? rq->request_key : rq->business_key;
+	const bool chosen = (saga && rq->business_key.len > 0) ||
+			    (key.len > 0 && !request_key_is_for_resend(key));
+	const bool only_chosen = r->chosen_since_ms > 0 &&
+				 r->table.oldest_ms >= r->chosen_since_ms;
+
+	return chosen && !request_key_is_generated(rq) && r->table.max > 0 &&
+	       r->table.count >= r->table.max * (only_chosen ? 1 : 2);
+}
+
+static uint64_t ended_wall_ms(const struct core *c, const struct tomb *tomb)
 {
 	uint64_t left_ms = tomb->expires_ms - c->now_ms;
 	uint64_t age_ms = c->config.tombstone_keep_ms > left_ms
 				  ? c->config.tombstone_keep_ms - left_ms
 				  : 0;
+
+	return c->wall_ms > age_ms ? c->wall_ms - age_ms : 0;
+}
+
+/* For a key row of this tombstone. Returns the new value of recalls.chosen_since_ms. */
+static uint64_t put_chosen_since(struct core *c, const struct tomb *tomb,
+				 bool for_resend)
+{
+	const uint64_t ended_ms = ended_wall_ms(c, tomb);
+	uint64_t since_ms = c->recalls.chosen_since_ms;
+	struct buf body;
+
+	if (for_resend ? ended_ms < since_ms : since_ms > 0)
+		return since_ms;
+	since_ms = for_resend ? ended_ms + RESEND_ROWS_MS : ended_ms;
+	buf_init(&body, &c->fx.arena.as_mem);
+	record_put_number(&body, since_ms);
+	row_put(c, ROW_META, META_CHOSEN_KEYS, fx_take(&c->fx, &body), false);
+	return since_ms;
+}
+
+static void put_key_row(struct core *c, const struct tomb *tomb,
+			const struct saga_key *key, struct bytes answers)
+{
 	const struct tombstone_record r = {
 		.status = tomb->status,
-		.ended_wall_ms = c->wall_ms > age_ms ? c->wall_ms - age_ms : 0,
+		.ended_wall_ms = ended_wall_ms(c, tomb),
 		.mark = tomb->mark,
 		.machine = key->name,
 		.business_key = key->key,
@@ -386,8 +436,9 @@ static int force_evicted_rows(struct core *c, const struct tomb *first)
 int unit_tombs(struct core *c)
 {
 	struct tomb *leaving = tombs_leaving(&c->tombs), *tomb;
-	uint64_t watermark;
-	bool keeps, early;
+	const struct key_table_state *table = &c->recalls.table;
+	uint64_t watermark, chosen_since_ms = c->recalls.chosen_since_ms;
+	bool keeps, early, for_resend, has_request;
 
 	if (leaving && leaving->rows_seq <= c->stored) {
 		remove_tomb(c, leaving);
@@ -396,10 +447,16 @@ int unit_tombs(struct core *c)
 	tomb = tombs_surplus(&c->tombs, c->config.tombstones_max, c->now_ms);
 	if (!tomb)
 		return leaving ? force_evicted_rows(c, leaving) : 0;
-	keeps = c->config.recall &&
-		(tomb->keys.business || tomb->keys.request) &&
+	for_resend = tomb->keys.request &&
+		     request_key_is_for_resend(tomb->keys.request->key);
+	has_request = tomb->keys.request && !(for_resend && table->max > 0 &&
+					      table->count >= table->max / 2);
+	keeps = c->config.recall && (tomb->keys.business || has_request) &&
 		!tomb->generated_key && tomb->expires_ms > c->now_ms;
 	early = c->config.recall && tomb->rows_seq > c->stored;
+	if (keeps)
+		chosen_since_ms =
+			put_chosen_since(c, tomb, has_request && for_resend);
 	if (keeps && tomb->keys.business)
 		put_key_row(c, tomb, tomb->keys.business, BYTES(""));
 	if (keeps && tomb->keys.business &&
@@ -410,13 +467,14 @@ int unit_tombs(struct core *c)
 
 		put_key_row(c, tomb, &any_machine, tomb->answers);
 	}
-	if (keeps && tomb->keys.request)
+	if (keeps && has_request)
 		put_key_row(c, tomb, tomb->keys.request, BYTES(""));
 	watermark = row_keep_watermark(c, tomb->number);
 	row_delete_tombstone(c, tomb->number, early);
 	if (!fx_ok(&c->fx))
 		return E_NOMEM;
 	c->meta_watermark = watermark;
+	c->recalls.chosen_since_ms = chosen_since_ms;
 	c->recalls.store_has_keys |= keeps;
 	if (early)
 		c->tombs.forced_seq = row_seq(c);

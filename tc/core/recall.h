@@ -17,6 +17,12 @@
  *    second finds the first. If that key has left memory meanwhile, the lookup is repeated.
  *  - A lookup that fails, takes too long or finds no room is refused with E_CLOSED, which
  *    means "ask again". It never counts as "not found".
+ *  - A key that a caller chose stays for tombstone_keep. While the key table is full, a new
+ *    one is refused.
+ *  - A key for a resend (request_key.h) is never refused, and gets a row only while the table
+ *    is less than half full. Version 0.9.0 stored up to keys_max such keys. Rows leave in order
+ *    and cannot be counted by kind, so while the table may have any, it is full only at twice
+ *    keys_max.
  *
  * Pure.
  */
@@ -47,6 +53,11 @@ MUST_CHECK int recall_key(struct core *c, const struct request *rq,
 MUST_CHECK int recall_answers(struct core *c, struct bytes key,
 			      void (*each)(void *ctx, struct bytes answers),
 			      void *ctx);
+
+/* Whether this BEGIN or SAGA_START, whose keys are new, must be refused with KEYS_FULL. */
+bool recall_refuses_keys(const struct core *c, const struct request *rq);
+#define KEYS_FULL                                                              \
+	"the store has keys_max keys, and forgets none before tombstone_keep; nothing was begun, so raise keys_max"
 
 MUST_CHECK int handle_recalled(struct core *c, const struct recalled *answer);
 /* Refuses a request whose lookup takes too long. */

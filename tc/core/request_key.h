@@ -20,7 +20,14 @@
  * Pure.
  */
 
+#include "base/wire/resend_key.h"
 #include "tc/core/model.h"
+
+/* Whether a client made this key up, to send its request again. */
+static inline bool request_key_is_for_resend(struct bytes key)
+{
+	return bytes_has_prefix(key, BYTES(RESEND_KEY_PREFIX));
+}
 
 /* What this BEGIN or SAGA_START was given before, or NULL. E_NOMEM; E_AGAIN of
  * recall_key(). */

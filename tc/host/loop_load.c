@@ -184,7 +184,7 @@ int loop_load(struct loop *l, struct store *store,
 
 	l->store = store;
 	with_store.recall = store_can_look_up(store);
-	store_limit_keys(store, l->config->keys_max, config->tombstone_keep_ms);
+	store_keep_keys(store, config->tombstone_keep_ms);
 	loop_read_clocks(l);
 	rc = core_new(&l->core, l->mem, &with_store);
 	if (rc != OK) {

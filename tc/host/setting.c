@@ -183,7 +183,8 @@ const struct setting settings[] = {
 	{ "keys_max", NULL, SET_NUMBER, AT(keys_max),
 	  1, 100000000, true,
 	  "Maximum number of business keys and idempotency keys that the store keeps\n"
-	  "after their tombstones. Beyond it the oldest are forgotten, with a warning." },
+	  "after their tombstones. There, new keys are refused; an incident opens at three\n"
+	  "quarters. Beside keys that packages made up, the store keeps up to twice as many." },
 	{ "archive_max", NULL, SET_NUMBER, AT(store.archive_max),
 	  0, MANY, false,
 	  "Maximum number of completed transactions in the archive." },

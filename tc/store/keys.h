@@ -9,6 +9,7 @@
  *  - Keys are numbered without gaps as they reach the table, and only the oldest are
  *    deleted. So the lowest and the highest number give their count, and a start reads
  *    nothing else.
+ *  - Only their age deletes them. The core bounds their number (tc/core/recall.h).
  *  - The range belongs to the checkpointer. Other threads use the atomic members.
  *  - Each row has a checksum, which is verified whenever the row is read.
  */
@@ -19,11 +20,9 @@
 
 struct key_table {
 	uint64_t first, next; /* the table has the numbers first … next - 1 */
-	uint64_t warned_ms;
-	_Atomic uint64_t max, keep_ms; /* store_limit_keys() */
+	_Atomic uint64_t keep_ms; /* store_keep_keys() */
 	_Atomic uint64_t count;
 	_Atomic uint64_t oldest_ms; /* when the first key's transaction ended */
-	_Atomic uint64_t dropped;   /* because of .max, since the start */
 };
 
 /* Empty, and without limits. */
@@ -42,16 +41,14 @@ struct key_pruning {
 	uint64_t from, to, before_ms;
 };
 
-/* False: there is nothing to do. `wall_ms` 0: prune by count only. `added`: how many keys
+/* False: there is nothing to do. `wall_ms` 0: delete none. `added`: how many keys
  * the checkpoint brought. */
 bool key_table_plan(const struct key_table *t, uint64_t wall_ms, uint64_t added,
 		    struct key_pruning *out);
-/* `first` and `oldest_ms` are of the key that stayed, or .next and 0. Warns, once a minute,
- * if the limit shortens the retention. True: there may be more to prune. */
+/* `first` and `oldest_ms` are of the key that stayed, or .next and 0.
+ * True: there may be more to prune. */
 bool key_table_pruned(struct key_table *t, const struct key_pruning *p,
 		      uint64_t first, uint64_t oldest_ms);
-/* For how long keys are remembered now. */
-uint64_t key_table_retention_ms(const struct key_table *t);
 
 /* When its transaction ended; 0 if the body does not say. */
 uint64_t key_ended_ms(const struct row *key);

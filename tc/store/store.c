@@ -320,9 +320,8 @@ int store_answers_fd(const struct store *s)
 	return s->answers_fd;
 }
 
-void store_limit_keys(struct store *s, uint64_t max, uint64_t keep_ms)
+void store_keep_keys(struct store *s, uint64_t keep_ms)
 {
-	atomic_store(&s->keys.max, max);
 	atomic_store(&s->keys.keep_ms, keep_ms);
 }
 
@@ -337,8 +336,7 @@ struct store_stats store_stats(const struct store *s)
 	struct store_stats stats = s->stats;
 
 	stats.keys = atomic_load(&s->keys.count);
-	stats.keys_dropped = atomic_load(&s->keys.dropped);
-	stats.key_retention_ms = key_table_retention_ms(&s->keys);
+	stats.oldest_key_ms = atomic_load(&s->keys.oldest_ms);
 	return stats;
 }
 

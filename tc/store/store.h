@@ -184,8 +184,8 @@ bool store_lookup_done(const struct store *s);
 int store_lookup_end(struct store *s, struct recalled *out,
 		     struct bytes *error);
 
-/* Limits the key table by count and by age; at any time. By default it has no limits. */
-void store_limit_keys(struct store *s, uint64_t max, uint64_t keep_ms);
+/* Sets how long the key table keeps a key; at any time. By default for ever. */
+void store_keep_keys(struct store *s, uint64_t keep_ms);
 /* Right after the load: does it have any key row? */
 bool store_has_keys(const struct store *s);
 /* Gets a key row; `sound`: its checksum is right. An error ends the walk. */
@@ -197,10 +197,8 @@ struct store_stats {
 	uint64_t rows;
 	uint64_t syncs; /* calls that waited for a file to be durable */
 	uint64_t sync_us_total;
-	uint64_t keys;         /* in the key table */
-	uint64_t keys_dropped; /* before their time, because of its limit */
-	uint64_t
-		key_retention_ms; /* less than configured if that limit is reached */
+	uint64_t keys;          /* in the key table */
+	uint64_t oldest_key_ms; /* when its first key's transaction ended */
 };
 
 struct store_stats store_stats(const struct store *s);

@@ -783,35 +783,33 @@ static inline void test_a_lookup_finds_a_record_wherever_it_is(void **state)
 	}
 }
 
-static inline void test_keys_are_bounded_by_count_and_age(void **state)
+static inline void test_keys_leave_by_age(void **state)
 {
 	const uint64_t day = 86400000, now = (uint64_t)time(NULL) * 1000;
 	struct store_life *l = *state;
 	struct store_stats stats;
 
 	assert_int_equal(l->reopen(l), OK);
-	store_limit_keys(l->s, 4, day);
+	store_keep_keys(l->s, day);
 	for (uint64_t n = 1; n <= 7; n++) { /* one a minute */
 		assert_int_equal(evict_key(l->s, l->epoch, n, 0,
 					   now - (10 - n) * 60000, true),
 				 OK);
 		checkpoint_at(l->s, now);
-		stats = store_stats(l->s);
-		assert_int_equal(stats.key_retention_ms == day, n < 4);
 	}
-	assert_int_equal(look_up_all(l->s), 0xf0);
-	assert_int_equal(stats.keys, 4);
-	assert_int_equal(stats.keys_dropped, 3);
-	assert_in_range(stats.key_retention_ms, 6 * 60000, 60 * 60000);
+	stats = store_stats(l->s);
+	assert_int_equal(look_up_all(l->s), 0xfe);
+	assert_int_equal(stats.keys, 7);
+	assert_int_equal(stats.oldest_key_ms, now - 9 * UINT64_C(60000));
 
 	assert_int_equal(l->reopen(l), OK);
-	store_limit_keys(l->s, 4, day);
+	store_keep_keys(l->s, day);
 	checkpoint_at(l->s, now + day - 4 * UINT64_C(60000));
 	assert_int_equal(look_up_all(l->s), 0xc0);
 	checkpoint_at(l->s, now + day);
 	assert_int_equal(look_up_all(l->s), 0);
 	stats = store_stats(l->s);
-	assert_int_equal(stats.keys + stats.keys_dropped, 0);
+	assert_int_equal(stats.keys, 0);
 
 	assert_int_equal(l->reopen(l), OK);
 	assert_false(store_has_keys(l->s));
@@ -1037,7 +1035,7 @@ static inline void test_a_search_reaches_the_oldest_of_many_segments(
 		T(test_a_store_that_is_never_idle_keeps_to_its_limits),        \
 		T(test_one_large_batch_keeps_to_the_limits),                   \
 		T(test_a_lookup_finds_a_record_wherever_it_is),                \
-		T(test_keys_are_bounded_by_count_and_age),                     \
+		T(test_keys_leave_by_age),                                     \
 		T(test_a_search_finds_what_brute_force_finds),                 \
 		T(test_a_search_finds_nothing_that_was_pruned),                \
 		T(test_a_search_finds_what_the_index_lacks),                   \

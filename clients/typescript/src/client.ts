@@ -40,6 +40,9 @@ function snakeCase(options: object): Record<string, unknown> {
 	return Object.fromEntries(Object.entries(options).map(([name, value]) => [rename(name), value as unknown]));
 }
 
+/** The prefix tells the coordinator that the caller has not chosen this key. */
+const resendKey = () => `tx-resend.${randomUUID()}`;
+
 function requireXid(method: string): string {
 	const xid = currentXid();
 	if (xid === undefined) throw new TypeError(`${method}() needs a global transaction; call it inside transaction()`);
@@ -601,7 +604,7 @@ export class Treaty {
 	): Promise<T> {
 		// Only a saga's business key makes its start idempotent.
 		const keyed = request.path === 'sagas' && options.businessKey !== undefined;
-		const { signal, idempotencyKey = keyed ? undefined : randomUUID(), ...members } = options;
+		const { signal, idempotencyKey = keyed ? undefined : resendKey(), ...members } = options;
 		const body = { application: this.#application, ...snakeCase(members) };
 		return this.#transport.request({ ...request, body, idempotencyKey, signal, waitMs: options.waitMs });
 	}
@@ -618,7 +621,7 @@ export class Treaty {
 			action: `registration of a branch in ${xid}`,
 			path: `${pathOf('transactions', xid)}/branches`,
 			body: snakeCase(members),
-			idempotencyKey: randomUUID(),
+			idempotencyKey: resendKey(),
 			waitMs: branch.lockWaitMs,
 			effect,
 			xid,

@@ -34,13 +34,15 @@ enum cause_kind {
 	CAUSE_FAILING_AGENTS, /* they report a problem; subject: the application */
 	CAUSE_HASHED_KEYS,    /* only in incidents that 0.9.0 has stored */
 	CAUSE_DRAIN,          /* it has paused a database: core_drains() */
+	CAUSE_KEY_TABLE,      /* it nears keys_max: core_key_table() */
 	CAUSE_KINDS,
 };
 
 static inline bool cause_counts_transactions(enum cause_kind kind)
 {
 	return kind != CAUSE_ORPHANED && kind != CAUSE_FAILING_AGENTS &&
-	       kind != CAUSE_HASHED_KEYS && kind != CAUSE_DRAIN;
+	       kind != CAUSE_HASHED_KEYS && kind != CAUSE_DRAIN &&
+	       kind != CAUSE_KEY_TABLE;
 }
 
 /* One transaction under one cause. */

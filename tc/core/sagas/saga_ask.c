@@ -321,8 +321,13 @@ static int deny_size(struct core *c, const struct request *rq, size_t steps)
 static int begin(struct core *c, const struct request *rq, struct begin *b)
 {
 	size_t steps = saga_def_steps(b->machine->def);
-	int rc = stage_objects(c, rq, b);
+	int rc;
 
+	if (recall_refuses_keys(c, rq)) {
+		discard(c, b);
+		return request_refuse_full(c, rq, NULL, KEYS_FULL);
+	}
+	rc = stage_objects(c, rq, b);
 	if (rc == OK)
 		rc = saga_run_begin(c, b->g, rq);
 	if (rc == OK)

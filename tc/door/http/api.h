@@ -65,6 +65,7 @@ struct http_call {
 	struct bytes content_length;
 	struct bytes transfer_encoding;
 	struct bytes idempotency_key;
+	struct bytes user_agent;
 	struct bytes traceparent;
 	struct bytes accept_encoding;
 	struct bytes if_none_match;

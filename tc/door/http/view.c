@@ -576,8 +576,6 @@ void view_store_stats(struct json *j, const char *key,
 	json_number(j, "syncs", s->syncs);
 	json_number(j, "sync_us_total", s->sync_us_total);
 	json_number(j, "keys", s->keys);
-	json_number(j, "keys_dropped", s->keys_dropped);
-	json_number(j, "key_retention_ms", s->key_retention_ms);
 	json_end(j);
 }
 

@@ -46,6 +46,8 @@ static const struct cause_words {
 				"send lock keys that protect no row", "" },
 	[CAUSE_DRAIN] = { "drain", NULL, "pauses global transactions",
 			  "pause global transactions", "in" },
+	[CAUSE_KEY_TABLE] = { "key_table", NULL, "is filling up",
+			      "are filling up", "" },
 };
 
 /* An open incident without transactions is about to be resolved. */
@@ -142,6 +144,8 @@ static void put_incident_summary(struct buf *out,
 		buf_printf(out, " branch%s", n == 1 ? "" : "es");
 	else if (incident->kind == CAUSE_DRAIN)
 		buf_put_text(out, " drain");
+	else if (incident->kind == CAUSE_KEY_TABLE)
+		buf_put_text(out, " key table");
 	else if (!cause_counts_transactions(incident->kind))
 		buf_printf(out, " agent%s", n == 1 ? "" : "s");
 	else

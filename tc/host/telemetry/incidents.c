@@ -301,6 +301,29 @@ static void count_drain(void *ctx, const struct drain_view *drain)
 	buf_fini(&error);
 }
 
+static void count_key_table(struct incidents *all, const struct core *core)
+{
+	const struct key_table_state table = core_key_table(core);
+	struct cause_view v = {
+		.id = core_cause_id(core, CAUSE_KEY_TABLE, BYTES("")),
+		.kind = CAUSE_KEY_TABLE,
+		.gtx = 1, /* it counts as one transaction would */
+	};
+	struct buf error;
+
+	if (table.max == 0 || table.count < table.max - table.max / 4)
+		return;
+	buf_init(&error, all->mem);
+	buf_printf(
+		&error,
+		"the store has %" PRIu64 " keys, and keys_max is %" PRIu64
+		"; raise it, or new business keys and idempotency keys will be refused",
+		table.count, table.max);
+	v.error = buf_bytes(&error);
+	count_cause(all, &v);
+	buf_fini(&error);
+}
+
 /* ---- the end of a scan ---- */
 
 static int compare_names(const void *pa, const void *pb)
@@ -470,6 +493,7 @@ static void finish_scan(struct incidents *all)
 
 	(void)core_orphaned(core, now_ms, count_orphan, all);
 	core_drains(core, now_ms, count_drain, all);
+	count_key_table(all, core);
 	all->port->agents(all->port->ctx, count_failing_agent, all);
 	n = all->n_tracked;
 	all->n_tracked = 0;

@@ -311,11 +311,6 @@ static void put_unfinished(struct writer *w, const struct metrics_facts *f)
 	      "Retained outcomes of completed transactions.");
 	gauge(w, "treaty_keys", f->store.keys,
 	      "Business keys and idempotency keys in the store's key table.");
-	gauge_ms(
-		w, "treaty_key_retention_seconds", f->store.key_retention_ms,
-		"How long keys are remembered: tombstone_keep, or less if keys_max is reached.");
-	counter(w, "treaty_keys_dropped_total", f->store.keys_dropped,
-		"Keys forgotten early because of keys_max.");
 }
 
 /* ---- participants, locks ---- */

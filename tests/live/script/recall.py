@@ -18,6 +18,7 @@ import subprocess
 import sys
 import urllib.error
 import urllib.request
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -46,9 +47,10 @@ password.write_text("treaty\n")
 done = []  # path, body, key, xid
 
 
-def post(path, body, key=None):
+def post(path, body, key=None, agent="recall"):
     headers = {
         "Content-Type": "application/json",
+        "User-Agent": agent,
         "Authorization": "Bearer " + Path(w.data, "token").read_text().strip(),
     }
     if key:
@@ -166,13 +168,28 @@ check("its request is told to ask again", status == 503, answer)
 w.stop()
 
 start(w.data, "--keys-max", "5")
-until("the oldest keys are dropped", lambda: stats()["keys"] == 5)
-now = stats()
-check(
-    "the real retention is shown", now["keys_dropped"] == len(done) - 8 and 0 < now["key_retention_ms"] < 3600000, now
-)
-check("treaty status has it", "key retention" in w.good("status"))
-check("a dropped key is new", post(*done[0][:3])[0] == 201)
+stored = stats()["keys"]
+until("an incident names the limit", lambda: "keys_max is 5" in str(w.api("incidents")))
+message = {"name": "pay", "submit": True, "deliveries": [{"to": w.url + "/charge"}]}
+saga = {"definition": {"name": "pay", "steps": [{"name": "charge", "action": w.url + "/charge"}]}}
+for path, body in ("transactions", {"name": "pay"}), ("messages", message), ("sagas", saga):
+    status, answer = post(path, body, "chosen")
+    check(f"a full table refuses a new key for {path}", status == 429 and "keys_max" in answer["detail"], answer)
+    check(f"but no resend key for {path}", post(path, body, "tx-resend.1")[0] == 201)
+check("it refuses a business key", post("sagas", saga | {"business_key": "chosen"})[0] == 429)
+for agent, key, wanted in (
+    ("", uuid.uuid4().hex, 201),
+    ("", str(uuid.uuid4()), 201),
+    ("treaty-java", str(uuid.uuid4()), 201),
+    ("Go-http-client/1.1", os.urandom(16).hex(), 201),
+    ("curl/8", str(uuid.uuid4()), 429),
+):
+    status, answer = post("transactions", {"name": "pay"}, key, agent)
+    check(f"the begin of {agent!r} with {key}", status == wanted, answer)
+check("an old key is still known", post(*done[1][:3])[1]["xid"] == done[1][3])
+check("no key is dropped", stats()["keys"] >= stored > 10, stored)
 w.stop()
-log = Path(w.folder, "log").read_text()
-check("it warns once", log.count("raise keys_max") == 1, log)
+
+start(w.data, "--keys-max", "5", "--tombstone-keep", "1ms")
+until("expired keys make room", lambda: post("transactions", {"name": "pay"}, "later")[0] == 201)
+w.stop()

@@ -6,6 +6,7 @@
 
 #include <cmocka.h>
 
+#include "tc/core/parts/record.h"
 #include "tests/fakes/saga_desk.h"
 
 #define KEPT 2 /* tombstones of each line */
@@ -91,6 +92,65 @@ static void evict_all(void)
 		key[0]++;
 		(void)commit_new(keyed(key));
 		(void)commit_new(keyed(""));
+	}
+}
+
+/* The result of a begin with a new key, while the table has `count` of 10 keys. */
+static int begin_beside(uint64_t count, uint64_t oldest_ms)
+{
+	static char key[] = "new a";
+
+	key[4]++;
+	core_note_key_table(d->core,
+			    (struct key_table_state){ count, 10, oldest_ms });
+	return send_request(keyed(key))->err;
+}
+
+static uint64_t newest_key_ms(void)
+{
+	struct tombstone_record r;
+
+	assert_int_equal(record_get_tombstone(&r, d->keys[d->n_keys - 1].body),
+			 OK);
+	return r.ended_wall_ms;
+}
+
+static void test_only_chosen_keys_count_towards_keys_max(void **state)
+{
+	uint64_t chosen_ms;
+	size_t n_keys;
+
+	(void)state;
+	/* Version 0.9.0 has filled the table. */
+	assert_int_equal(begin_beside(19, 1), OK);
+	assert_int_equal(begin_beside(20, 1), E_LIMIT);
+	assert_int_equal(begin_beside(0, 0), OK);
+	(void)commit_new(keyed("chosen"));
+	evict_all();
+	desk_store(d);
+	chosen_ms = newest_key_ms();
+	assert_int_equal(desk_crash(d), OK);
+	assert_int_equal(begin_beside(10, 1), OK);
+	assert_int_equal(begin_beside(9, chosen_ms), OK);
+	assert_int_equal(begin_beside(10, chosen_ms), E_LIMIT);
+
+	/* Keys for a resend get a row only below half of the limit, and then widen it. */
+	for (uint64_t count = 5; count >= 4; count--) {
+		char key[] = "tx-resend.00";
+
+		core_note_key_table(d->core, (struct key_table_state){
+						     count, 10, chosen_ms });
+		for (int i = 0; i <= 2 * KEPT; i++) {
+			key[10] = (char)('0' + count);
+			key[11] = (char)('a' + i);
+			desk_store(d);
+			n_keys = d->n_keys;
+			(void)commit_new(keyed(key));
+		}
+		desk_store(d);
+		assert_int_equal(d->n_keys - n_keys, count == 4);
+		assert_int_equal(begin_beside(10, chosen_ms),
+				 count == 4 ? OK : E_LIMIT);
 	}
 }
 
@@ -337,6 +397,7 @@ int main(void)
 #define T(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
 	const struct CMUnitTest tests[] = {
 		T(test_the_archive_answers_as_the_tombstone_did),
+		T(test_only_chosen_keys_count_towards_keys_max),
 		T(test_only_an_empty_answer_means_not_found),
 		T(test_waiting_requests_are_bounded_and_go_with_their_peer),
 		T(test_a_tombstone_stays_until_its_successor_is_durable),

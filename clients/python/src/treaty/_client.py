@@ -170,7 +170,8 @@ def _ms(seconds: float | None) -> int | None:
 
 
 def _new_key() -> str:
-    return uuid.uuid4().hex
+    """The prefix tells the coordinator that the caller has not chosen this key."""
+    return "tx-resend." + uuid.uuid4().hex
 
 
 def _require_transaction(function: str) -> tuple[Binding, str]:

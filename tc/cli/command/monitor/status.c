@@ -58,10 +58,6 @@ static void print_store(struct cli *c, const cJSON *store)
 							   "sync_us_total") /
 						syncs));
 	line(c, "keys", store, "keys");
-	line(c, "keys forgotten early", store, "keys_dropped");
-	buf_printf(&c->out, "  %-22s ", "key retention");
-	put_span(&c->out, json_count(store, "key_retention_ms"));
-	buf_put_char(&c->out, '\n');
 }
 
 static void print_registry(struct cli *c, const cJSON *registry)

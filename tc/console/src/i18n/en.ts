@@ -136,6 +136,7 @@ export const en = {
 	'incident.failing_agents': '{n} {n|agent|agents}{names} {n|reports|report} a problem',
 	'incident.hashed_lock_keys': '{n} Seata {n|client|clients}{names} {n|sends|send} lock keys that protect no row',
 	'incident.drain': 'A drain pauses global transactions in {resource}',
+	'incident.key_table': 'The key table is filling up',
 	'incident.orphaned_branches': '{n} {n|branch holds|branches hold} database locks without a transaction',
 	'incident.no.agent': 'No agent is connected for this resource. Start its service; a retry does not help.',
 	'incident.no.agent.captured': 'No agent is connected, so the rows stay locked and other writers fail. Run treaty agent for this database.',

@@ -138,6 +138,7 @@ export const zh: Record<keyof typeof en, string> = {
 	'incident.failing_agents': '{n} 个客户端{names}报告了故障',
 	'incident.hashed_lock_keys': '{n} 个 Seata 客户端{names}发送的锁键无法保护数据行',
 	'incident.drain': '排空操作暂停了 {resource} 中的全局事务',
+	'incident.key_table': '业务键和幂等键的存储即将用尽',
 	'incident.orphaned_branches': '{n} 个分支持有数据库锁，但没有对应的事务',
 	'incident.no.agent': '该资源没有已连接的客户端。请启动对应的服务；重试无效。',
 	'incident.no.agent.captured': '没有已连接的客户端，这些行会一直被锁定，其他写入会失败。请为该数据库运行 treaty agent。',

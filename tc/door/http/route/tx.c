@@ -1,6 +1,7 @@
 #include "tc/door/http/routes.h"
 
 #include "base/wire/receipt.h"
+#include "base/wire/resend_key.h"
 #include "tc/door/http/authorize.h"
 #include "tc/door/http/body.h"
 #include "tc/door/http/content.h"
@@ -39,6 +40,42 @@ static const struct field begin_members[] = {
 	FIELD(struct begin_body, ordered, FIELD_FLAG, false, 0),
 };
 
+/* Whether `key` fits `form`, in which x is a hex digit in lower case. */
+static bool has_form(struct bytes key, const char *form)
+{
+	if (key.len != strlen(form))
+		return false;
+	for (size_t i = 0; i < key.len; i++)
+		if (form[i] == 'x'
+			    ? !memchr("0123456789abcdef", key.data[i], 16)
+			    : key.data[i] != (uint8_t)form[i])
+			return false;
+	return true;
+}
+
+/* A package makes up a key for each begin, and shows it to nobody. Those of version 0.9.0 have
+ * no prefix, and would fill the key table within hours. */
+static bool is_made_up(const struct http_call *call)
+{
+	static const struct {
+		const char *agent, *form;
+	} packages[] = {
+		{ "", "xxxxxxxxxxxx4xxxxxxxxxxxxxxxxxxx" },     /* Python */
+		{ "", "xxxxxxxx-xxxx-4xxx-xxxx-xxxxxxxxxxxx" }, /* TypeScript */
+		{ "treaty-java", "xxxxxxxx-xxxx-4xxx-xxxx-xxxxxxxxxxxx" },
+		{ "Go-http-client/1.1", "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx" },
+		{ "Go-http-client/2.0", "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx" },
+	};
+
+	for (size_t i = 0; i < ARRAY_LEN(packages); i++)
+		if (bytes_equal(call->user_agent,
+				bytes_of(packages[i].agent)) &&
+		    has_form(call->idempotency_key, packages[i].form))
+			return true;
+	return bytes_has_prefix(call->idempotency_key,
+				BYTES(RESEND_KEY_PREFIX));
+}
+
 enum http_verdict http_begin(const struct http_api *api, struct http_call *call,
 			     struct http_answer *answer,
 			     struct request *request)
@@ -57,6 +94,7 @@ enum http_verdict http_begin(const struct http_api *api, struct http_call *call,
 				     .timeout_ms = body.timeout_ms,
 				     .ordered = body.ordered,
 				     .business_key = call->idempotency_key,
+				     .generated_key = is_made_up(call),
 				     .traceparent = call->traceparent };
 	/* It only tells one key from the same with another content. */
 	return request->business_key.len == 0 ||

@@ -36,6 +36,7 @@ static const struct known {
 	KNOWN("Origin", origin),
 	KNOWN(MHD_HTTP_HEADER_CONTENT_TYPE, content_type),
 	KNOWN("Idempotency-Key", idempotency_key),
+	KNOWN(MHD_HTTP_HEADER_USER_AGENT, user_agent),
 	KNOWN("traceparent", traceparent),
 	KNOWN(MHD_HTTP_HEADER_ACCEPT_ENCODING, accept_encoding),
 	KNOWN(MHD_HTTP_HEADER_IF_NONE_MATCH, if_none_match),

@@ -75,9 +75,9 @@ public final class Coordinator {
             this.body = body == null ? null : Json.write(body);
         }
 
-        /** Sets the Idempotency-Key, or a random one for null. */
+        /** Sets the Idempotency-Key, or for null a random one, whose prefix tells the coordinator so. */
         public Request key(String value) {
-            key = value == null ? UUID.randomUUID().toString() : value;
+            key = value == null ? "tx-resend." + UUID.randomUUID().toString() : value;
             if (!key.matches("[ -~]+")) {
                 throw new RejectedException(name + ": the idempotency key is not printable ASCII", xid, null, null);
             }

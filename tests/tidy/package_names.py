@@ -1,9 +1,12 @@
 #!/usr/bin/env python3
 """No file asks a public registry for one of our package names, which others may own there.
 
+npm cannot install a subfolder of a git repository, so the root's package.json repeats that of the TypeScript package.
+
 usage: package_names.py SOURCE_DIR
 """
 
+import json
 import re
 import sys
 from pathlib import Path
@@ -45,6 +48,15 @@ def main(source: str) -> int:
         for path in tidy.tracked(source)
         if path != "tests/tidy/package_names.py" and Path(source, path).is_file()
         for found in requests_in(path, Path(source, path).read_text(errors="replace"))
+    ]
+    root, package = (
+        json.loads(Path(source, folder, "package.json").read_text()) | {"scripts": None, "type": None}
+        for folder in (".", "clients/typescript")
+    )
+    findings += [
+        f"package.json: {name} differs from clients/typescript/package.json"
+        for name in root | package
+        if root.get(name) != package.get(name)
     ]
     print(*findings, f"{len(findings)} findings", sep="\n")
     return 1 if findings else 0

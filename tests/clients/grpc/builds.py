@@ -77,6 +77,7 @@ def go():
 
 def typescript():
     output(HERE / "../typescript/build", OUT.parent / "typescript")
+    (APP / "package.json").write_text("{}")  # or Node would take the repository's own for the package
     (APP / "node_modules").symlink_to(OUT.parent / "typescript/app/node_modules")
     return {"typescript": ["node", shutil.copy(HERE / "probe.mjs", APP)]}
 

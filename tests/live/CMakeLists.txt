@@ -123,6 +123,14 @@ foreach(language python go typescript java c)
                    ${CMAKE_C_FLAGS})
   set_tests_properties(live/${language}_guide_docs PROPERTIES LABELS live TIMEOUT 600)
 endforeach()
+# The guide to the mixed shop, and its rivals across an outage of so many seconds.
+foreach(outage 5 60)
+  add_test(NAME live/shop_guide_outage_${outage}
+           COMMAND ${Python3_EXECUTABLE} ${source}/tests/applications/shop_guide.py
+                   ${source} ${treaty_BINARY_DIR} ${outage})
+endforeach()
+set_tests_properties(live/shop_guide_outage_5 PROPERTIES LABELS clients TIMEOUT 600)
+set_tests_properties(live/shop_guide_outage_60 PROPERTIES LABELS extra TIMEOUT 600)
 live_page(http_docs docs/reference/http-api.md 70)
 live_page(direct_docs docs/reference/http-api.md 13 1)
 

@@ -13,7 +13,6 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-import flask
 import httpx
 import psycopg
 import requests
@@ -87,7 +86,6 @@ class Guide(unittest.TestCase):
                 "job.py",
                 "repeated.py",
                 "hold.py",
-                "card.py",
                 "saga.py",
                 "checkout.py",
                 "cart.py",
@@ -311,45 +309,6 @@ class Guide(unittest.TestCase):
         self.assertEqual(
             (caught.exception.code, outcome(caught.exception.xid), wallet()), ("NoMoney", "Rollbacked", (70, 0))
         )
-
-    def test_a_provider_keeps_no_money_reserved_after_any_failure(self) -> None:
-        payments: dict[str, str] = {}
-        faults: list[str] = []
-
-        def fail_at(point: str) -> None:
-            if point in faults:
-                faults.remove(point)
-                raise TimeoutError
-
-        def authorize(reference: str, amount: int) -> bool:
-            if "slow" in faults:
-                treaty.rollback(reference.partition("/")[0], wait=0.3)  # the cancel overtakes this try
-            if amount <= 100:
-                payments[reference] = "reserved"
-            fail_at("authorize")
-            return reference in payments
-
-        def release(reference: str) -> None:
-            fail_at("release")
-            if reference in payments:
-                payments[reference] = "released"
-
-        scope, _ = self.serve_wallet(serves=False)
-        provider = mock.Mock(authorize=authorize, release=release, capture=lambda key: payments.update({key: "paid"}))
-        self.serve(example("card.py", scope | {"provider": provider, "app": flask.Flask("card")})["app"])
-        for amount, points, expected in (
-            (30, [], ("Committed", "paid")),
-            (101, [], ("Rollbacked",)),
-            (30, ["block"], ("Rollbacked", "released")),
-            (30, ["authorize", "release"], ("Rollbacked", "released")),
-            (30, ["slow", "authorize"], ("Rollbacked", "released")),
-        ):
-            payments.clear()
-            faults[:] = points
-            with contextlib.suppress(treaty.Error, TimeoutError), treaty.transaction("buy") as tx:
-                treaty.tcc(URL + "/card", {"amount": amount})
-                fail_at("block")
-            self.assertEqual((outcome(tx.xid), *payments.values()), expected, points)
 
     def test_a_step_with_each_orm_takes_refuses_and_compensates(self) -> None:
         for db, driver, alias in ("postgresql", "psycopg", "default"), ("mysql", "pymysql", "mysql"):

@@ -38,6 +38,14 @@ static bool is_listed(const char *list, struct bytes name)
 	return memmem(list, strlen(list), word, name.len + 2) != NULL;
 }
 
+bool sql_is_common_function(enum sql_dialect dialect, struct bytes name)
+{
+	return !(function_flags(dialect, name) & SQL_HAS_CALL) ||
+	       is_listed(dialect == SQL_MYSQL ? sql_mysql_builtins
+					      : pg_keywords,
+			 name);
+}
+
 static bool is_common(const struct parser *p, const struct token *t)
 {
 	return t->kind == T_WORD &&

@@ -209,6 +209,9 @@ struct sql_call {
  * function of the same name. They are in lower case, each between blanks. */
 extern const char sql_mysql_builtins[];
 
+/* Whether an unquoted name in front of a bracket is that of a usual built-in function or type. */
+bool sql_is_common_function(enum sql_dialect dialect, struct bytes name);
+
 /* What happens to a row that meets an existing key. */
 enum sql_on_conflict {
 	SQL_CONFLICT_FAILS,

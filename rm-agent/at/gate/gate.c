@@ -342,7 +342,8 @@ static bool text_must_wait(const struct at_gate *g, struct at_gate_scope scope,
 		       glance_mentions(sql, BYTES("WRITE"));
 	return !g->holds_tables &&
 	       ((g->at && g->at->behind_barrier) ||
-		outside_writes_or_locks(g->session.dialect, sql));
+		outside_writes_or_locks(g->session.dialect, sql) ||
+		glance_may_prepare(g->session.dialect, sql));
 }
 
 static bool may_be_guarded(const struct at_gate *g, struct at_gate_scope scope,
@@ -475,6 +476,15 @@ static bool note_read(struct at_gate *g, const struct sql_script *script)
 	return false;
 }
 
+/* The engine runs the prepared text in its place, and so knows whether that must wait. */
+static bool is_execute(struct at_gate *g, const struct sql_script *script)
+{
+	const struct sql_statement *st = script->statements;
+
+	return script->n_statements == 1 && st->n_calls == 0 &&
+	       BACKEND(g->at, executes, &(struct at_run){ 0 }, st);
+}
+
 /* A text goes through the engine if its rows must be checked, or if EXECUTE may need it. */
 static int route_outside(struct at_gate *g, const struct sql_script *script,
 			 struct bytes sql, enum at_route *route)
@@ -489,8 +499,8 @@ static int route_outside(struct at_gate *g, const struct sql_script *script,
 	at->outside_has_locks = at->dialect == DIALECT_MYSQL
 					? g->passed.queries.len > 0
 					: g->passed.locked;
-	checked |=
-		db_state(at->db) == DB_FAILED || kept_locks_are_named(script);
+	checked |= db_state(at->db) == DB_FAILED ||
+		   kept_locks_are_named(script) || is_execute(g, script);
 	for (size_t i = 0; !checked && i < script->n_statements; i++) {
 		const struct sql_statement *st = &script->statements[i];
 		enum outside_check check;
@@ -543,7 +553,7 @@ static int route_leniently(struct at_gate *g, const struct sql_script *script,
 		holds_tables = locks_tables(g, text) ||
 			       (holds_tables && !unlocks_tables(g, text));
 	}
-	if (rc == OK && is_known)
+	if (rc == OK && (is_known || is_execute(g, script)))
 		return route_outside(g, script, sql, route);
 	outside_save_watch(at, script);
 	if (rc == OK)

@@ -32,8 +32,11 @@ bool outside_writes_or_locks(enum dialect dialect, struct bytes sql)
 {
 	if (intent_of(dialect, sql, INTENT_WRITES))
 		return true;
-	return dialect != DIALECT_SQLITE &&
-	       (glance_row_locks(sql) != ROW_LOCKS_NONE ||
+	if (dialect == DIALECT_SQLITE)
+		return false;
+	if (intent_of(dialect, sql, INTENT_RUNS_CODE))
+		return true;
+	return (glance_row_locks(sql) != ROW_LOCKS_NONE ||
 		(dialect == DIALECT_MYSQL &&
 		 glance_mentions(sql, BYTES("SHARE")) &&
 		 glance_mentions(sql, BYTES("LOCK")))) &&

@@ -32,7 +32,7 @@ enum outside_check {
 /* Whether a statement has failed with rc only because the engine cannot tell its rows. */
 bool outside_is_beyond_engine(const struct treaty_at *at, int rc);
 
-/* Whether its keywords say that a text writes or locks rows. */
+/* Whether its keywords say that a text writes or locks rows, or runs code that may. */
 bool outside_writes_or_locks(enum dialect dialect, struct bytes sql);
 
 /* All others return the codes of at_run_statement(). */

@@ -33,7 +33,7 @@ static bool may_save(const struct sql_script *script,
 
 void outside_save_watch(struct treaty_at *at, const struct sql_script *script)
 {
-	if (at->behind_barrier || at->link.seata)
+	if (at->behind_barrier)
 		return;
 	for (size_t i = 0; i < script->n_statements; i++)
 		if (may_save(script, &script->statements[i]))
@@ -44,7 +44,7 @@ static bool has_committed(const struct treaty_at *at, const char *xid)
 {
 	int status;
 
-	return at->link.handle &&
+	return at->link.handle && !at->link.seata &&
 	       treaty_status(at->link.handle, xid, &status) == TREATY_OK &&
 	       (status == TREATY_STATUS_COMMITTED ||
 		status == TREATY_STATUS_COMMITTING ||

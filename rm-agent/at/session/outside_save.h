@@ -7,7 +7,8 @@
  * Behind a barrier those reads wait, and the write may go on.
  *
  * The write fails only at the end of its last attempt. So where it may wait for the undo, the
- * caller's next read finds the restored row. Seata's server cannot tell a rollback from a commit.
+ * caller's next read finds the restored row. Seata's server cannot tell a rollback from a commit,
+ * so there each such wait ends in that failure.
  */
 
 #include "rm-agent/at/session/wait.h"

@@ -5,8 +5,9 @@
 #include "sqlparse/lexer.h"
 
 /* Enough for ROLLBACK TRANSACTION name TO. */
-#define HEAD_TOKENS 4
-#define USES_ROWS   (INTENT_WRITES | INTENT_CHANGES_ROWS | INTENT_READS)
+#define HEAD_TOKENS  4
+#define USES_ROWS    (INTENT_WRITES | INTENT_CHANGES_ROWS | INTENT_READS)
+#define IN_ANY_TOKEN (INTENT_CHANGES_ROWS | INTENT_READS | INTENT_RUNS_CODE)
 
 /* What the tokens of one statement have shown. */
 struct statement_words {
@@ -15,6 +16,7 @@ struct statement_words {
 	bool has_inner_write; /* a write's verb next to a parenthesis */
 	bool has_to;          /* outside parentheses */
 	bool names_table;     /* or calls a function that may read one */
+	bool calls_own;       /* a function that is no usual built-in one */
 	bool has_body;        /* a routine's, with semicolons of its own */
 };
 
@@ -54,10 +56,23 @@ static bool starts_body(const struct lexer *l, const struct statement_words *s,
 	       w == W_EVENT;
 }
 
+/* Whether a call of the application's function can begin with last[0]. */
+static bool may_name_own_function(const struct lexer *l,
+				  const struct token last[2])
+{
+	if (last[0].kind != T_WORD)
+		return last[0].kind == T_NAME;
+	return last[1].kind == T_DOT ||
+	       !(word_reserved(last[0].word, l->dialect) ||
+		 sql_is_common_function(l->dialect, text_of_token(l, last[0])));
+}
+
 static void note_token(const struct lexer *l, struct statement_words *s,
 		       const struct token last[2], struct token t)
 {
 	s->has_parenthesis |= t.kind == T_LEFT;
+	s->calls_own = s->calls_own ||
+		       (t.kind == T_LEFT && may_name_own_function(l, last));
 	/* INSERT( and REPLACE( are string functions. */
 	s->has_inner_write |=
 		is_write_verb(last[0].word) && t.kind != T_LEFT &&
@@ -118,6 +133,7 @@ static unsigned intent_of_words(enum dialect dialect,
 	const unsigned writes = INTENT_WRITES | INTENT_CHANGES_ROWS;
 	const unsigned calls = s->has_parenthesis ? INTENT_CHANGES_ROWS : 0;
 	const unsigned reads = s->names_table ? INTENT_READS : 0;
+	const unsigned code = s->calls_own ? INTENT_RUNS_CODE : 0;
 
 	if (is_write_verb(s->head[0]))
 		return writes;
@@ -130,23 +146,27 @@ static unsigned intent_of_words(enum dialect dialect,
 	case W_COPY:
 		return s->has_to ? INTENT_CHANGES_ROWS | INTENT_READS : writes;
 	case W_WITH:
-		return s->has_inner_write ? writes : calls | reads;
+		return s->has_inner_write ? writes : calls | reads | code;
 	case W_SELECT:
 	case W_VALUES:
 	case W_TABLE:
 	case W_DECLARE:
-		return calls | reads;
+		return calls | reads | code;
+	case W_SET:
+		return dialect == DIALECT_MYSQL ? code : 0;
 	case W_CREATE:
 		return reads;
 	case W_EXECUTE:
-		return INTENT_CHANGES_ROWS | INTENT_READS;
+		return INTENT_CHANGES_ROWS | INTENT_READS | INTENT_RUNS_CODE;
 	case W_DO:
+		return INTENT_CHANGES_ROWS |
+		       (dialect == DIALECT_MYSQL ? code : INTENT_RUNS_CODE);
 	case W_FETCH:
 	case W_MOVE:
 		return INTENT_CHANGES_ROWS;
 	case W_EXPLAIN:
 		return s->head[1] == W_ANALYZE || s->head[1] == W_ANALYSE
-			       ? INTENT_CHANGES_ROWS
+			       ? INTENT_CHANGES_ROWS | INTENT_RUNS_CODE
 			       : calls;
 	case W_BEGIN:
 	case W_START:
@@ -204,16 +224,14 @@ unsigned intent_of(enum dialect dialect, struct bytes sql, unsigned wanted)
 		sql.len--;
 	if (sql.len == 0)
 		return 0;
-	whole = (wanted & (INTENT_CHANGES_ROWS | INTENT_READS)) ||
-		memchr(sql.data, ';', sql.len);
+	whole = (wanted & IN_ANY_TOKEN) || memchr(sql.data, ';', sql.len);
 	found = read_text(dialect, sql, false, whole) & wanted;
 	/* Whether a backslash escapes depends on the session, and a string must not pass for a write. */
 	if (dialect != DIALECT_SQLITE && memchr(sql.data, '\\', sql.len)) {
 		const unsigned other =
 			read_text(dialect, sql, true, whole) & wanted;
-		const unsigned either = INTENT_CHANGES_ROWS | INTENT_READS;
 
-		found = (found & other) | ((found | other) & either);
+		found = (found & other) | ((found | other) & IN_ANY_TOKEN);
 	}
 	return found;
 }

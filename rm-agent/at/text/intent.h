@@ -20,10 +20,12 @@ enum intent {
 	INTENT_GOES_ON =
 		1
 		<< 4, /* a statement that has one of the first three follows that end */
+	/* It runs a prepared statement, a block, or a function that may be the application's. */
+	INTENT_RUNS_CODE = 1 << 5,
 };
 
-/* Returns those of the `wanted` intents that the text has. Without INTENT_CHANGES_ROWS and
- * INTENT_READS, a single statement costs a token or two. */
+/* Returns those of the `wanted` intents that the text has. Without INTENT_CHANGES_ROWS,
+ * INTENT_READS and INTENT_RUNS_CODE, a single statement costs a token or two. */
 unsigned intent_of(enum dialect dialect, struct bytes sql, unsigned wanted);
 
 #endif

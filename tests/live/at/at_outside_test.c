@@ -249,6 +249,55 @@ static void test_a_locking_read_waits_and_a_plain_one_does_not(void **state)
 	}
 }
 
+static void test_a_write_inside_code_waits_and_a_read_does_not(void **state)
+{
+#define EMPTY "UPDATE pen SET n = 0 WHERE id = 1 AND n = 100"
+	static const char *const setups[][4] = {
+		[PG] = { "CREATE FUNCTION drain() RETURNS int LANGUAGE sql AS '" EMPTY
+			 " RETURNING 1'",
+			 "CREATE FUNCTION peek() RETURNS int LANGUAGE sql STABLE AS '" READ
+			 "'",
+			 "PREPARE w AS " EMPTY, "PREPARE r AS " READ },
+		[MY] = { "CREATE FUNCTION drain() RETURNS int DETERMINISTIC BEGIN " EMPTY
+			 "; RETURN 1; END",
+			 "CREATE FUNCTION peek() RETURNS int READS SQL DATA RETURN (" READ
+			 ")",
+			 "PREPARE w FROM '" EMPTY "'",
+			 "PREPARE r FROM '" READ "'" },
+	};
+	static const char *const writes[] = { "SELECT drain()", "EXECUTE w" };
+
+	(void)state;
+	for (kind = PG; kind < LITE; kind++) {
+		struct treaty_tx *tx;
+
+		open_database();
+		assert_int_equal(treaty_outside(handle, &tx), TREATY_OK);
+		for (size_t i = 0; i < ARRAY_LEN(setups[kind]); i++)
+			must_run(&app, setups[kind][i]);
+		assert_int_equal(treaty_release(tx), TREATY_OK);
+		tx = hold(CREDIT);
+		assert_int_equal(read_number(&app, "SELECT peek()"), 1000);
+		assert_int_equal(read_number(&app, "EXECUTE r"), 1000);
+		roll_back(tx);
+		for (size_t i = 0; i < ARRAY_LEN(writes); i++) {
+			const pthread_t holder = hold_for_a_while(CREDIT);
+
+			assert_int_equal(treaty_outside(handle, &tx),
+					 TREATY_OK);
+			if (run(&app, writes[i]) == TREATY_E_CONFLICT)
+				must_run(&app, writes[i]);
+			assert_int_equal(treaty_release(tx), TREATY_OK);
+			assert_int_equal(pthread_join(holder, NULL), 0);
+			assert_int_equal(sql_number(eye, READ), 0);
+			sql_do(eye, "UPDATE pen SET n = 100");
+		}
+		sql_do(eye, "DROP FUNCTION drain");
+		sql_do(eye, "DROP FUNCTION peek");
+		close_database();
+	}
+}
+
 static void *commit_after_a_second_branch(void *tx)
 {
 	clock_sleep_ms(SLOW_MS);
@@ -459,6 +508,8 @@ int main(void)
 		cmocka_unit_test(test_an_outside_write_ends_as_in_one_database),
 		cmocka_unit_test(
 			test_a_locking_read_waits_and_a_plain_one_does_not),
+		cmocka_unit_test(
+			test_a_write_inside_code_waits_and_a_read_does_not),
 		cmocka_unit_test(test_a_first_lock_outwaits_a_slow_holder),
 		cmocka_unit_test(
 			test_a_try_and_a_cancel_read_a_row_of_their_own_transaction),

@@ -12,10 +12,11 @@ from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from itertools import cycle, product
 from typing import NamedTuple
+from unittest.mock import patch
 
 import mysql_wire
 import pg_wire
-from fixture import check, check_equal, select_cases, until
+from fixture import Treatyd, check, check_equal, free_port, select_cases, until
 from proxy_world import ProxyWorld
 
 w = ProxyWorld(*sys.argv[1:5])
@@ -228,6 +229,7 @@ def a_first_statement_outwaits_a_slow_holder_and_does_not_block_it(site: Site) -
         site.reset()
         xid = site.hold(CREDIT)
         site.holder.run(LEND, "UPDATE loan SET amount = 6 WHERE id = 1")
+        time.sleep(0.3)  # a snapshot is stale if the last undo precedes it by less than treatyd takes to answer
         if before is None:
             session.enter_barrier("saga-1", "action")
         session.run(*before or [])
@@ -388,6 +390,58 @@ def a_proxy_that_is_not_strict_refuses_no_migration(site: Site) -> None:
     check_equal("a later write", answer.result().count, 1)
 
 
+def a_write_inside_code_waits_and_a_read_does_not(site: Site) -> None:
+    is_pg, freeze = site.direct.is_pg, "UPDATE account SET state = 'frozen' WHERE id = 1 AND state = 'open'"
+    if is_pg:
+        site.direct.run(
+            f"CREATE FUNCTION freeze_it() RETURNS int LANGUAGE sql AS $${freeze} RETURNING 1$$",
+            f"CREATE FUNCTION peek() RETURNS int LANGUAGE sql STABLE AS $${READ}$$",
+        )
+        prepare, others = "PREPARE {} AS {}", [f"DO $$BEGIN {freeze}; END$$", f"EXPLAIN ANALYZE {freeze}"]
+    else:
+        site.direct.run(
+            f"CREATE FUNCTION freeze_it() RETURNS int DETERMINISTIC BEGIN {freeze}; RETURN 1; END",
+            f"CREATE FUNCTION peek() RETURNS int READS SQL DATA RETURN ({READ})",
+        )
+        prepare, others = 'PREPARE {} FROM "{}"', ["DO freeze_it()", "SET @n = freeze_it()"]
+    for mode, session in site.sessions():
+        session.run(prepare.format("w", freeze), prepare.format("r", READ))
+        site.reset()
+        xid = site.hold(CREDIT)
+        for read in "SELECT peek()", "EXECUTE r":
+            check_equal(f"{mode}: {read}", session.send(read).values, ["1000"])
+        w.finish(xid, "rollback")
+        for sql in "SELECT freeze_it()", "EXECUTE w", *others:
+            site.reset()
+            xid = site.hold(CLOSE)
+            answer = start_waiting(lambda session=session, sql=sql: session.send(sql), f"{mode}: {sql}")
+            w.finish(xid, "rollback")
+            session.run(*[sql] * (answer.result().sqlstate == CONFLICT))
+            check_equal(f"{mode}: {sql}", site.direct.send("SELECT state FROM account WHERE id = 1").values, ["frozen"])
+
+
+def with_seatas_protocol_a_write_that_has_waited_is_a_conflict(site: Site) -> None:
+    """Seata's server does not tell whether the holder has rolled back."""
+    port = free_port()
+    tc = Treatyd(sys.argv[2], f"{w.folder}/seata-{site.kind}", f"--seata-listen=tcp://127.0.0.1:{port}").start().ready()
+    with patch.object(w, "coordinator", f"seata://127.0.0.1:{port}"):
+        proxy = w.proxy("--lock-wait=60s", "--wait-keys=no", databases=[w.dsn[site.kind]])
+    site.reset()
+    xid = tc.api("transactions", {"name": "holder", "timeout_ms": 600000})["xid"]
+    Session(proxy.dsn[site.kind], f"SET treaty_xid = '{xid}'", CREDIT)
+    session, save = (
+        Session(proxy.dsn[site.kind], OUTSIDE),
+        "UPDATE account SET balance = 1000, state = 'x' WHERE id = 1",
+    )
+    session.run("UPDATE account SET balance = 5 WHERE id = 2")
+    answer = pool.submit(session.send, save)
+    check("it waits", not wait([answer], 1).done)
+    tc.api(f"transactions/{xid}/rollback", {})
+    check_equal("the save", answer.result().sqlstate, CONFLICT)
+    until("the row is restored", lambda: site.direct.send(READ).values == ["100"])
+    proxy.stop()
+
+
 def a_backfill_misses_no_row_beside_rollbacks(site: Site) -> None:
     _, session = site.sessions()[0]
     site.reset()
@@ -426,6 +480,8 @@ CASES = [
     a_participant_never_waits_for_its_own_transaction,
     a_participant_waits_for_others_and_dirties_no_row,
     a_proxy_that_is_not_strict_refuses_no_migration,
+    a_write_inside_code_waits_and_a_read_does_not,
+    with_seatas_protocol_a_write_that_has_waited_is_a_conflict,
     a_backfill_misses_no_row_beside_rollbacks,
 ]
 for case, site in product(select_cases(CASES, sys.argv[5:]), sites):

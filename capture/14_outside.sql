@@ -26,6 +26,33 @@ BEGIN
   RETURN false;
 END $$;
 
+-- A deferred constraint has failed a COMMIT without an xid. This takes the steps of 14_waiting_reads/9_errors.sql
+-- in a transaction of its own, and so always raises an error.
+CREATE OR REPLACE FUNCTION treaty_at.after_failed_commit(own text, error text) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  PERFORM treaty_at.enter_outside(own, false);
+  PERFORM treaty_at.after_error(error);
+  PERFORM treaty_at.fail_again();
+END $$;
+
+-- Precedes a text without an xid that ends its own transactions. No client can probe inside it, so only the
+-- extension's hook, which this loads, can make its conditions wait.
+CREATE OR REPLACE FUNCTION treaty_at.require_hook() RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+  IF treaty_at.is_native() THEN
+    IF treaty_at.native(treaty_at.version(), 'outside', '') IS NOT NULL THEN
+      RETURN true;
+    END IF;
+  END IF;
+  IF NOT treaty_at.keeps_former_rows() OR treaty_at.reads_setting() = 'undecided' THEN
+    RETURN true;
+  END IF;
+  RAISE 'refused: this procedure or text controls its own transactions, so its conditions could miss a row that a'
+    ' global transaction has changed and then restores'
+    USING ERRCODE = 'feature_not_supported', HINT = 'Send BEGIN and COMMIT as statements of their own, install the'
+      ' extension, or run it on a connection without Treaty during "treaty at drain".';
+END $$;
+
 -- The names of the routines by which a SELECT may write or lock rows, in lower case, with blanks between them.
 CREATE OR REPLACE FUNCTION treaty_at.writing_routines() RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$

@@ -205,7 +205,7 @@ BEGIN
     treaty_at.seal, treaty_at.seal_now, treaty_at.seal_wrapped, treaty_at.close_branch,
     -- Statements without an xid.
     treaty_at.enter_outside, treaty_at.is_outside, treaty_at.is_behind_barrier, treaty_at.own_xid,
-    treaty_at.current_xid,
+    treaty_at.current_xid, treaty_at.after_failed_commit, treaty_at.require_hook,
     treaty_at.outside_lock, treaty_at.minute_of, treaty_at.is_plain_outside_read, treaty_at.of_xid,
     treaty_at.writing_routines, treaty_at.is_by_key, treaty_at.writes_by_key, treaty_at.await_rollback,
     -- Locking reads.

@@ -135,6 +135,20 @@ def an_outside_write_by_key_does_not_fail_for_an_undecided_row(s: Service, hook:
         same(after(s, hold(s, hook, EMPTY.format(item)), "rollback", lambda step=step: job(s, step)), ["100"])
 
 
+@direct_case
+def a_deferred_error_of_an_outside_commit_waits(s: Service, hook: str) -> None:
+    for local, decision in ("auto", "rollback"), ("commit", "rollback"), ("commit", "commit"):
+        insert = f"INSERT INTO deferred VALUES ('{(item := unique())}')"
+        holder, body = hold(s, hook, insert), {"steps": [outside(sql(hook, local, insert))], "client": {}}
+        error = after(s, holder, decision, lambda body=body: fetch(s.url + "/run", body))[1]["error"]
+        if decision == "commit":
+            same(error["code"], "23505")
+        elif error:
+            same(error["code"], "40001")
+            job(s, sql(hook, local, insert))
+        same(s.world.admin(f"SELECT id FROM deferred WHERE id = '{item}'"), [(item,)])
+
+
 @needs("hooked_barriers")
 @also_direct
 def a_participant_reads_only_decided_rows_and_those_of_its_own_transaction(s: Service) -> None:

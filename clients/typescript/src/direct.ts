@@ -139,13 +139,18 @@ function confirmProbes(xid: string): string {
 }
 
 /** Returns the query that takes the join's place without an xid. Its result is like that of `confirmProbes()`. */
-function enterOutside({ barrierGid, outsideOf: enclosing }: Member): string {
-	const own = barrierGid ?? enclosing; // a gid can be any text
+function enterOutside(member: Member): string {
 	return (
 		"SELECT pg_catalog.concat(CASE WHEN pg_catalog.current_setting('treaty.reads', true) <> ''" +
 		" OR treaty_at.waits_by_default(true) THEN 'on' ELSE 'off' END," +
-		` CASE WHEN treaty_at.enter_outside('${isXid(own) ? own : ''}', ${barrierGid !== undefined}) THEN ', hooked' END)`
+		` CASE WHEN treaty_at.enter_outside('${ownXid(member)}', ${member.barrierGid !== undefined}) THEN ', hooked' END)`
 	);
+}
+
+/** The global transaction that code without an xid belongs to, and does not wait for, or ''. */
+function ownXid({ barrierGid, outsideOf: enclosing }: Member): string {
+	const own = barrierGid ?? enclosing; // a gid can be any text
+	return isXid(own) ? own : '';
 }
 
 function markOutside({ outsideOf: xid }: Issued): string {
@@ -353,11 +358,17 @@ export class DirectSession {
 		);
 	}
 
-	async #check({ xid, sql, text }: Issued): Promise<void> {
+	/** Refuses a text that ends its own transactions, unless the extension makes it wait. */
+	async #requireHook(): Promise<void> {
+		if (this.wire.status !== 'failed' && (this.target.captureVersion ?? 0) >= REREAD_VERSION)
+			await this.#askCapture('SELECT treaty_at.require_hook()');
+	}
+
+	async #check({ xid, sql, text, isOwn }: Issued): Promise<void> {
 		// These must reach the server from any context, or the pool would get an open transaction back.
 		if (text.kind === 'rollback_to' || ((text.kind === 'commit' || text.kind === 'rollback') && !text.chains)) return;
 		if (this.#inTransaction && xid !== this.#local?.xid) throw mismatchError(xid, this.#local?.xid);
-		if (xid === undefined) return;
+		if (xid === undefined) return text.kind === 'escape' && text.writes && !isOwn ? this.#requireHook() : undefined;
 		if (sql === undefined)
 			throw unsupported(
 				'the hook cannot read the text of this query, so it cannot run in a global transaction without treaty-proxy',
@@ -400,6 +411,7 @@ export class DirectSession {
 			// A procedure cannot commit inside a wrapper.
 			if (marks || (error as ServerError).code !== '2D000' || !call.repeatable) throw error;
 			await this.#rollback();
+			await this.#requireHook();
 			await call.send();
 		}
 	}
@@ -417,7 +429,7 @@ export class DirectSession {
 				});
 				const registered = issued.xid !== undefined && (await this.#seal(issued.xid, issued, issued));
 				if (registered) step = 'commit';
-				await this.wire.query('COMMIT');
+				await this.#sendCommit(issued, () => this.wire.query('COMMIT'));
 				return;
 			} catch (error) {
 				const { hint, severity } = error as ServerError;
@@ -450,7 +462,7 @@ export class DirectSession {
 			if (text.locksTable && xid !== undefined && !local.joined && this.wire.status === 'open')
 				await nameLocker(this.wire, xid);
 			if (enters && kind === 'savepoint') await this.#prepareRewind(savepoints, kind, issued);
-			const tag = await call.send();
+			const tag = await (text.kind === 'commit' ? this.#sendCommit(issued, () => call.send()) : call.send());
 			if (tag !== undefined) savepoints.note(text.kind, issued.sql);
 			if ((text.kind === 'rollback' || text.kind === 'commit') && tag !== undefined)
 				await this.#endLocal('rolled_back');
@@ -604,6 +616,24 @@ export class DirectSession {
 				await this.wire.query('SELECT treaty_at.fail_again()');
 			} catch (failure) {
 				if (this.wire.status === 'failed') local.doomed = doomed;
+				if (replaces(failure)) throw failure;
+			}
+			throw error;
+		}
+	}
+
+	/** Without an xid no seal has run the deferred checks, so the COMMIT's error waits for what may have caused it. */
+	async #sendCommit<T>(member: Member, send: () => Promise<T>): Promise<T> {
+		const sent = performance.now();
+		try {
+			return await send();
+		} catch (error) {
+			const fields = member.xid === undefined && (this.target.captureVersion ?? 0) >= REREAD_VERSION && fieldsOf(error);
+			if (!fields || this.wire.status !== 'idle') throw error;
+			const report = JSON.stringify({ ...fields, age_ms: performance.now() - sent });
+			try {
+				await this.wire.query('SELECT treaty_at.after_failed_commit($1, $2)', [ownXid(member), report]);
+			} catch (failure) {
 				if (replaces(failure)) throw failure;
 			}
 			throw error;

@@ -11,10 +11,15 @@
 /* The letters of the fields, in the order of this statement's parameters. With the message, the
  * last step repeats the error, so that PQerrorMessage() still has it. */
 static const char letters[CAUSE_FIELDS + 1] = "CstnDWM";
+#define REPORT                                                                       \
+	"pg_catalog.json_object("                                                    \
+	"'{state,schema,table,constraint,detail,context,message,age_ms,statement}'," \
+	" ARRAY[$1, $2, $3, $4, $5, $6, $7, $8, $9]::pg_catalog.text[])::pg_catalog.text"
 static const char after_error[] =
-	"SELECT treaty_at.after_error(pg_catalog.json_object("
-	"'{state,schema,table,constraint,detail,context,message,age_ms,statement}',"
-	" ARRAY[$1, $2, $3, $4, $5, $6, $7, $8, $9]::pg_catalog.text[])::pg_catalog.text)::pg_catalog.text";
+	"SELECT treaty_at.after_error(" REPORT ")::pg_catalog.text";
+static const char after_failed_commit[] =
+	"SELECT treaty_at.after_failed_commit($10, " REPORT
+	")::pg_catalog.text";
 
 static bool has_class(const char *sqlstate, const char *const *classes)
 {
@@ -67,6 +72,41 @@ int cause_prepare(struct treaty_at *at)
 	return rc == OK ? local_savepoint(at, BYTES("treaty_rewind")) : rc;
 }
 
+static void save_error(struct treaty_at *at, struct cause *out)
+{
+	for (size_t i = 0; i < CAUSE_FIELDS; i++) {
+		const struct bytes text = error_field(at->db, &at->call_arena,
+						      (uint8_t)letters[i]);
+
+		out->fields[i] =
+			(struct value){ text.len > 0 ? VALUE_TEXT : VALUE_NULL,
+					text };
+	}
+}
+
+/* `own` is NULL except for after_failed_commit. */
+static int report(struct treaty_at *at, const struct cause *error,
+		  struct bytes text, uint64_t sent_us, const char *own)
+{
+	struct value params[CAUSE_FIELDS + 3];
+	const struct db_stmt stmt = { .sql = bytes_of(own ? after_failed_commit
+							  : after_error),
+				      .params = params,
+				      .n_params = ARRAY_LEN(params) - !own };
+	struct db_result none;
+	char age[24];
+
+	memcpy(params, error->fields, sizeof error->fields);
+	(void)snprintf(age, sizeof age, "%llue-3",
+		       (unsigned long long)(clock_us() - sent_us));
+	params[CAUSE_FIELDS] = (struct value){ VALUE_TEXT, bytes_of(age) };
+	params[CAUSE_FIELDS + 1] =
+		(struct value){ text.len > 0 ? VALUE_TEXT : VALUE_NULL, text };
+	params[CAUSE_FIELDS + 2] =
+		(struct value){ VALUE_TEXT, bytes_of(own ? own : "") };
+	return db_exec(at->db, &stmt, &at->call_arena, &none);
+}
+
 bool cause_rewind(struct treaty_at *at, struct cause *out)
 {
 	const struct local *l = &at->local;
@@ -78,14 +118,7 @@ bool cause_rewind(struct treaty_at *at, struct cause *out)
 	    (l->n_saves == 0 && l->saved_outside) ||
 	    !cause_may_be_a_row(db_error(at->db)->sqlstate))
 		return false;
-	for (size_t i = 0; i < CAUSE_FIELDS; i++) {
-		const struct bytes text = error_field(at->db, &at->call_arena,
-						      (uint8_t)letters[i]);
-
-		out->fields[i] =
-			(struct value){ text.len > 0 ? VALUE_TEXT : VALUE_NULL,
-					text };
-	}
+	save_error(at, out);
 	buf_init(&sql, &at->call_arena.as_mem);
 	put_rewind(&sql, l);
 	return buf_error(&sql) == OK &&
@@ -99,20 +132,7 @@ bool cause_await(struct treaty_at *at, const struct cause *error,
 		 const struct at_run *run, struct bytes text, uint64_t sent_us,
 		 int *rc)
 {
-	struct value params[CAUSE_FIELDS + 2];
-	const struct db_stmt stmt = { .sql = bytes_of(after_error),
-				      .params = params,
-				      .n_params = ARRAY_LEN(params) };
-	struct db_result none;
-	char age[24];
-
-	memcpy(params, error->fields, sizeof error->fields);
-	(void)snprintf(age, sizeof age, "%llue-3",
-		       (unsigned long long)(clock_us() - sent_us));
-	params[CAUSE_FIELDS] = (struct value){ VALUE_TEXT, bytes_of(age) };
-	params[CAUSE_FIELDS + 1] =
-		(struct value){ text.len > 0 ? VALUE_TEXT : VALUE_NULL, text };
-	*rc = db_exec(at->db, &stmt, &at->call_arena, &none);
+	*rc = report(at, error, text, sent_us, NULL);
 	if (*rc == OK && run)
 		*rc = probe_again(at, run, text);
 	if (*rc == OK)
@@ -122,4 +142,18 @@ bool cause_await(struct treaty_at *at, const struct cause *error,
 		return false;
 	db_abort(at->db);
 	return true;
+}
+
+bool cause_await_after_commit(struct treaty_at *at, const char *own,
+			      uint64_t sent_us, int *rc)
+{
+	struct cause error;
+
+	if (db_state(at->db) != DB_IDLE ||
+	    !cause_may_be_a_row(db_error(at->db)->sqlstate))
+		return true;
+	save_error(at, &error);
+	*rc = report(at, &error, BYTES(""), sent_us, own);
+	return db_state(at->db) != DB_GONE &&
+	       !ends_the_wait(db_error(at->db)->sqlstate);
 }

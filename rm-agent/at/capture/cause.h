@@ -32,5 +32,9 @@ bool cause_rewind(struct treaty_at *at, struct cause *out);
 bool cause_await(struct treaty_at *at, const struct cause *error,
 		 const struct at_run *run, struct bytes text, uint64_t sent_us,
 		 int *rc);
+/* Both steps for the last error, which is that of a COMMIT without an xid. `own` is as for
+ * treaty_at.enter_outside(). */
+bool cause_await_after_commit(struct treaty_at *at, const char *own,
+			      uint64_t sent_us, int *rc);
 
 #endif

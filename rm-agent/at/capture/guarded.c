@@ -142,6 +142,14 @@ static bool controls_savepoint(struct bytes text)
 		glance_mentions(text, BYTES("TO")));
 }
 
+/* A deferred constraint can fail on an undecided row. */
+static bool commits_guarded(const struct treaty_at *at, struct bytes text)
+{
+	static const char *const verbs[] = { "COMMIT", "END", NULL };
+
+	return at->local.capture.was_guarded && glance_starts(text, verbs);
+}
+
 /* Whether only a list of routines that is not at hand can tell. */
 static bool needs_routines(const struct treaty_at *at, struct bytes text)
 {
@@ -168,7 +176,8 @@ bool guarded_may_apply(struct treaty_at *at, struct bytes sql)
 		return false;
 	sql = glance_skip(DIALECT_POSTGRES, sql);
 	may = is_guarded(at, sql) || needs_routines(at, sql) ||
-	      (has_resource && controls_savepoint(sql));
+	      (has_resource &&
+	       (controls_savepoint(sql) || commits_guarded(at, sql)));
 	if (!may && may_be_several(sql))
 		may = (at && at->behind_barrier) ||
 		      glance_row_locks(sql) != ROW_LOCKS_NONE ||
@@ -218,9 +227,11 @@ int guarded_choose(struct treaty_at *at, const struct sql_script *script,
 		guarded |= is_guarded(at, text);
 	}
 	if (script->n_statements == 1 && controls) {
-		guarded |= state != DB_IDLE &&
-			   controls_savepoint(
-				   glance_skip(DIALECT_POSTGRES, script->text));
+		const struct bytes text =
+			glance_skip(DIALECT_POSTGRES, script->text);
+
+		guarded |= state != DB_IDLE && controls_savepoint(text);
+		guarded |= state == DB_IN_TX && commits_guarded(at, text);
 	} else if (state == DB_FAILED || (copies && controls) ||
 		   (state == DB_IDLE && script->n_statements == 1 &&
 		    bytes_starts_nocase(

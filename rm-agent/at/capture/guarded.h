@@ -8,7 +8,8 @@
  * Rules
  * -----
  *  - Guarded are writes, locking reads, queries that call a writing routine, and behind a barrier
- *    all queries. The engine also runs savepoints, because an error that waits rewinds to one.
+ *    all queries. The engine also runs savepoints, because an error that waits rewinds to one,
+ *    and the COMMIT after a guarded statement.
  *  - DDL and other reads bypass the engine, and so does a text that cannot be split safely.
  *  - What the server has said about a routine or a text holds for a minute on its connection.
  *

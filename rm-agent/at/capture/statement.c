@@ -884,7 +884,7 @@ static int try_by_key(struct treaty_at *at, struct at_run *run,
 static int run_guarded_alone(struct treaty_at *at, struct at_run *run,
 			     const struct sql_script *script, bool *has_run)
 {
-	const int rc = try_alone(at, run, script, NULL);
+	int rc = try_alone(at, run, script, NULL);
 
 	/* A procedure that commits cannot have the wrapper, unless a strict role needs that anyway. */
 	*has_run = rc == OK || at->guarded.marks ||
@@ -892,7 +892,8 @@ static int run_guarded_alone(struct treaty_at *at, struct at_run *run,
 	if (*has_run)
 		return rc;
 	forget_attempt(at, run);
-	return OK;
+	rc = db_command(at->db, "SELECT treaty_at.require_hook()");
+	return rc == OK ? OK : at_fail_db(at, rc, "running the statement");
 }
 
 int capture_run_guarded(struct treaty_at *at, struct at_run *run,
@@ -908,6 +909,7 @@ int capture_run_guarded(struct treaty_at *at, struct at_run *run,
 	*has_run = false;
 	at->guarded.is_running = true;
 	at->guarded.marks = marks;
+	at->local.capture.was_guarded = local_is_open(at);
 	if (rc == OK && by_key)
 		rc = try_by_key(at, run, script, has_run);
 	if (rc == OK && !*has_run && local_is_open(at)) {
@@ -1028,6 +1030,7 @@ int capture_admit_guarded(struct treaty_at *at, const struct sql_script *script)
 
 	at->guarded.is_running = true;
 	rc = capture_admit(at, script);
+	at->local.capture.was_guarded = true;
 	at->guarded.is_running = false;
 	return rc;
 }
@@ -1045,6 +1048,24 @@ bool capture_error_stands(struct treaty_at *at)
 }
 
 /* ---- the commit ---- */
+
+int capture_commit_guarded(struct treaty_at *at, struct at_run *run)
+{
+	const uint64_t sent_us = clock_us();
+	struct agent_conflict c = { 0 };
+	int failure = OK, rc = local_finish(at, 0, run, &c);
+
+	if (rc == OK || cause_await_after_commit(at, kept_locks_outside_of(at),
+						 sent_us, &failure))
+		return rc;
+	rc = at_fail_db(at, failure, "waiting for undecided rows");
+	read_holder(at, at->error.holder);
+	if (run) {
+		run->drop(run);
+		run->result.native = false;
+	}
+	return rc;
+}
 
 int capture_commit(struct treaty_at *at, struct at_run *run)
 {

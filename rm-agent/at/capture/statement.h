@@ -13,7 +13,7 @@
  *  - The rows of a locking read reach the application only after their holders have ended.
  *  - A local transaction that has joined commits only through capture_commit().
  *  - A guarded statement without an xid (guarded.h) takes the same steps, with enter_outside() in
- *    place of the join. It has no seal and no branch, and is never refused.
+ *    place of the join. It has no seal and no branch.
  *
  * All codes are those of at_run_statement().
  */
@@ -59,5 +59,7 @@ bool capture_error_stands(struct treaty_at *at);
 
 /* As local_finish(). */
 MUST_CHECK int capture_commit(struct treaty_at *at, struct at_run *run);
+/* For a local transaction that has had only guarded statements. A deferred constraint's error waits. */
+MUST_CHECK int capture_commit_guarded(struct treaty_at *at, struct at_run *run);
 
 #endif

@@ -64,10 +64,13 @@ static int txn_commit(struct treaty_at *at, struct at_run *run)
 	struct agent_conflict c = { 0 };
 	int rc;
 
-	if (!local_is_failed(at) && db_state(at->db) != DB_FAILED)
-		return at->local.capture.has_joined
-			       ? capture_commit(at, run)
+	if (!local_is_failed(at) && db_state(at->db) != DB_FAILED) {
+		if (at->local.capture.has_joined)
+			return capture_commit(at, run);
+		return at->local.capture.was_guarded
+			       ? capture_commit_guarded(at, run)
 			       : local_finish(at, EXPLICIT_WAIT_MS, run, &c);
+	}
 	if (!local_is_failed(at) && run && run->shape.says_rollback) {
 		rc = at_run_plain(at, run, "committing");
 		local_reset(at);

@@ -51,6 +51,7 @@ struct capture_local {
 	uint64_t serial;
 	/* A hash of the arguments of the enter_outside() that is in effect, or 0. */
 	uint64_t entry;
+	bool was_guarded; /* a statement without an xid, at any time since it began */
 	bool is_marked; /* with that: treaty.strict is off */
 	bool wrote;     /* false: not known to have written */
 	bool probes; /* its join has found treaty.reads set; see capture/probe.h */

@@ -74,10 +74,12 @@ func TestAnOutsideWriteByKeyCountsOnceIfQueryHidesItsCount(t *testing.T) {
 	}
 }
 
-func TestAnOutsideBlockOfCodeCommitsUnlessItsRoleIsStrict(t *testing.T) {
+func TestAnOutsideBlockOfCodeCommitsOnlyWithTheExtension(t *testing.T) {
 	eachDriver(t, os.Getenv("POSTGRESQL_ADMIN_URL"), func(t *testing.T, _ hook, read reader) {
 		id := rand.Text()
-		must(read(background, 1, "DO $$BEGIN INSERT INTO quiet VALUES ('"+id+"'); COMMIT; END$$"))
-		same(t, must(read(background, 2, "SELECT 1 FROM quiet WHERE id = $1", id)), 1)
+		hooked := must(read(background, 2, "SELECT 1 WHERE treaty_at.is_native()"))
+		_, err := read(background, 1, "DO $$BEGIN INSERT INTO quiet VALUES ('"+id+"'); COMMIT; END$$")
+		same(t, err != nil && strings.Contains(err.Error(), "controls its own transactions"), hooked == 0)
+		same(t, must(read(background, 2, "SELECT 1 FROM quiet WHERE id = $1", id)), hooked)
 	})
 }

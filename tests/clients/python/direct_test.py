@@ -717,6 +717,17 @@ class Psycopg(Case):
         self.assertEqual([call.args[0] for call in query.mock_calls], guarded * 2)
         self.assertEqual(self.items(), set("abc"))
 
+    def test_outside_code_controls_its_own_transactions_only_with_the_extension(self) -> None:
+        is_hooked = bool(admin("SELECT 1 WHERE treaty_at.is_native()"))
+        texts = {"a": f"DO $$BEGIN {self.insert('a')}; COMMIT; END$$", "b": f"BEGIN; {self.insert('b')}; COMMIT"}
+        with treaty.psycopg.Connection.connect(ENV["POSTGRESQL_ADMIN_URL"], autocommit=True) as db, treaty.outside():
+            for text in texts.values():
+                if is_hooked:
+                    db.execute(text)
+                else:
+                    self.assertRaisesRegex(psycopg.NotSupportedError, "controls its own", db.execute, text)
+        self.assertEqual(self.items(), set(texts) if is_hooked else set())
+
     def test_an_engine_on_hooked_connections_registers_once(self) -> None:
         engine = treaty.sqlalchemy.install(
             sqlalchemy.create_engine(

@@ -82,11 +82,15 @@ for (const [name, withConnection] of Object.entries(drivers)) {
 			}));
 	}
 
-	void test(`${name}: an outside block of code commits unless its role is strict`, () =>
+	void test(`${name}: outside code controls its own transactions only with the extension`, () =>
 		withConnection(adminUrl, async (run) => {
-			const id = randomUUID();
-			await run(`DO $$BEGIN INSERT INTO items VALUES ('${id}', 1); COMMIT; END$$`);
-			assert.deepEqual(await itemsLike(id), [1]);
+			const isHooked = (await pool.query('SELECT WHERE treaty_at.is_native()')).rowCount === 1;
+			for (const form of ['DO $$BEGIN ?; COMMIT; END$$', 'BEGIN; ?; COMMIT']) {
+				const id = randomUUID();
+				const running = Promise.resolve(run(form.replace('?', `INSERT INTO items VALUES ('${id}', 1)`)));
+				await (isHooked ? running : assert.rejects(running, /controls its own transactions/));
+				assert.deepEqual(await itemsLike(id), isHooked ? [1] : []);
+			}
 		}));
 }
 

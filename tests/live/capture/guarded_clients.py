@@ -22,6 +22,7 @@ from variant import native_library
 
 SCHEMA = """CREATE TABLE account (id int PRIMARY KEY, balance int CHECK (balance >= 0), state text, code int UNIQUE);
 CREATE TABLE loan (id int PRIMARY KEY, amount int);
+CREATE TABLE card (id int PRIMARY KEY, account int REFERENCES account DEFERRABLE INITIALLY DEFERRED);
 CREATE TABLE note (id int PRIMARY KEY, n int); INSERT INTO note VALUES (1, 0);
 CREATE TABLE barrier (id serial, trans_type text, gid text, branch_id text, op text, barrier_id text, reason text,
                       create_time timestamptz, update_time timestamptz, UNIQUE (gid, branch_id, op, barrier_id));
@@ -29,7 +30,7 @@ CREATE FUNCTION "Freeze"() RETURNS int LANGUAGE sql AS
   $$UPDATE account SET state = 'frozen' WHERE state = 'open' AND id = 1 RETURNING id$$;
 CREATE PROCEDURE commits() LANGUAGE plpgsql AS
   $$BEGIN INSERT INTO loan VALUES (8, 1); COMMIT; INSERT INTO loan VALUES (9, 1); END$$"""
-ROWS = """DELETE FROM account; DELETE FROM loan; DELETE FROM treaty_at.former;
+ROWS = """DELETE FROM card; DELETE FROM account; DELETE FROM loan; DELETE FROM treaty_at.former;
 INSERT INTO account VALUES (1, 100, 'open', 1), (2, 100, 'open', 2)"""
 CLOSE = "UPDATE account SET state = 'closed' WHERE id = 1"
 RAISE = "UPDATE account SET balance = 1000 WHERE id = 1"
@@ -307,11 +308,38 @@ def test_the_proxy_guards_a_copy_and_a_pipeline(w: Any) -> None:
             run(session, "ROLLBACK")
 
 
-def test_nothing_is_refused(w: Any) -> None:
+def test_a_deferred_error_waits(w: Any) -> None:
+    s = setup_of(w)
+    gone, insert = "DELETE FROM account WHERE id = 1", "INSERT INTO card VALUES (1, 1)"
+    for client in s.clients():
+
+        def commit(client: Any = client) -> Any:
+            run(client, "BEGIN", insert)
+            return client.attempt("COMMIT")
+
+        if (answer := s.beside(gone, commit)).error:  # the extension's check waits, and then succeeds
+            check_equal("after a rollback", answer.state, "40001")
+            run(client, "BEGIN", insert, "COMMIT")
+        check_equal("the card", s.db.root.sql("TABLE card"), "1|1")
+        answer = s.beside(gone, commit, "commit")
+        check_equal("after a commit", (answer.state, "card_account_fkey" in answer.error["M"]), ("23503", True))
+        check_equal("the connection is idle", client.attempt("SAVEPOINT s").state, "25P01")
+
+
+def test_a_procedure_commits_only_with_the_extension(w: Any) -> None:
+    s = setup_of(w)
+    for client in s.clients("lenient", "strict"):
+        s.db.root.sql(ROWS)
+        answer = client.attempt("CALL commits()")
+        check_equal("the call", answer.state if answer.error else None, None if s.is_native else "0A000")
+        check_equal("the loans", s.db.root.sql("SELECT count(*) FROM loan"), "2" if s.is_native else "0")
+
+
+def test_a_migration_is_not_refused(w: Any) -> None:
     s = setup_of(w)
     for client in s.clients("lenient"):
         s.db.root.sql(ROWS)
-        run(client, "CALL commits()", "BEGIN; DELETE FROM loan WHERE id > 8; COMMIT; BEGIN; ROLLBACK")
+        run(client, "BEGIN; INSERT INTO loan VALUES (8, 1); COMMIT; BEGIN; ROLLBACK")
         run(client, "CREATE TEMP TABLE t (n int); INSERT INTO t VALUES (1); DROP TABLE t", "VACUUM loan")
         run(
             client,
@@ -327,7 +355,8 @@ def test_nothing_is_refused(w: Any) -> None:
         )
     with closing(Library(s.db, s.db.dsn)) as library:
         library.join("outside")
-        run(library, "CALL commits()", "BEGIN; DELETE FROM loan WHERE id > 8; COMMIT; BEGIN; ROLLBACK")
+        check("libtreaty's refusal", "controls its own transactions" in library.attempt("CALL commits()").error["M"])
+        run(library, "BEGIN; INSERT INTO loan VALUES (8, 1); COMMIT; BEGIN; ROLLBACK")
         check_equal("libtreaty's loans", s.db.root.sql("SELECT id FROM loan ORDER BY id").split(), ["3", "8"])
 
 

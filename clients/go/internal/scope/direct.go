@@ -295,6 +295,11 @@ func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
 	switch {
 	case st.Kind == TextCommit && (l.joined || l.refusal != nil):
 		return d.prepareCommit(ctx, conn)
+	case st.Kind == TextCommit && l.guards:
+		st.Watched = true // a deferred constraint can fail on an undecided row
+		return nil
+	case st.Kind == TextEscape && st.Writes:
+		return st.requireHook(conn)
 	case st.Kind == TextCommit || st.Kind == TextRollback || st.Kind == TextRollbackTo || st.Kind == TextEscape:
 		return nil
 	case d.status == Failed || d.status == Closed:
@@ -664,7 +669,9 @@ func (st *Statement) Finish(conn Conn, changed, repeatable bool, err error) (aga
 			return true, nil
 		}
 	}
-	if err != nil && st.Watched {
+	if err != nil && st.Watched && st.Kind == TextCommit {
+		err = st.afterFailedCommit(conn, st.sent, err)
+	} else if err != nil && st.Watched {
 		err = d.awaitCauses(st.ctx, conn, st, st.sent, err)
 	} else if err == nil && st.Waits {
 		if again, err = st.waitForHolders(conn, repeatable); again {
@@ -715,7 +722,10 @@ func (st *Statement) commit(conn Conn, err error) error {
 		d.end(err, true)
 		return err
 	}
-	err = conn.Exec(st.ctx, "COMMIT")
+	sent := time.Now()
+	if err = conn.Exec(st.ctx, "COMMIT"); err != nil && st.guarded {
+		err = st.afterFailedCommit(conn, sent, err)
+	}
 	if state := SQLState(err); err != nil && !strings.HasPrefix(state, "40") && !strings.HasPrefix(state, "23") && state != "0A000" {
 		conn.Rollback()
 		// The cause is not wrapped, because database/sql would repeat the statement after a driver.ErrBadConn.

@@ -120,6 +120,32 @@ func joinDistinct(queries []string) string {
 	return strings.ReplaceAll(strings.Join(distinct, "\n;"), "\x00", " ")
 }
 
+// fieldsOf describes an error of pgx or lib/pq for after_error().
+func fieldsOf(cause error, sent time.Time) map[string]any {
+	return map[string]any{
+		"state":      SQLState(cause),
+		"schema":     pgField(cause, "SchemaName") + pgField(cause, "Schema"),
+		"table":      pgField(cause, "TableName") + pgField(cause, "Table"),
+		"constraint": pgField(cause, "ConstraintName") + pgField(cause, "Constraint"),
+		"detail":     pgField(cause, "Detail"),
+		"context":    pgField(cause, "Where"),
+		"age_ms":     time.Since(sent).Seconds() * 1000,
+	}
+}
+
+// afterFailedCommit is awaitCauses for a COMMIT without an xid, which leaves no local transaction.
+func (st *Statement) afterFailedCommit(conn Conn, sent time.Time, cause error) error {
+	if otherCause.MatchString(SQLState(cause)) {
+		return cause
+	}
+	report, _ := json.Marshal(fieldsOf(cause, sent))
+	_, err := conn.Query(st.ctx, "SELECT treaty_at.after_failed_commit($1, $2)::text", st.scope.ownXID(), string(report))
+	if err != nil && failedWait.MatchString(SQLState(err)) {
+		return err
+	}
+	return cause
+}
+
 // awaitCauses takes the result of a statement, or with a nil st of the seal, and returns the application's.
 // If the error stands, the local transaction is aborted as before.
 func (d *Direct) awaitCauses(ctx context.Context, conn Conn, st *Statement, sent time.Time, cause error) error {
@@ -131,15 +157,7 @@ func (d *Direct) awaitCauses(ctx context.Context, conn Conn, st *Statement, sent
 	l.refusal = errors.New("treaty: the wait after an SQL error was interrupted, so the local transaction cannot commit")
 	err := d.join(ctx, conn, l.savepoints.rewind()+"; ", l.scope)
 	if err == nil {
-		fields := map[string]any{ // of pgx and lib/pq
-			"state":      SQLState(cause),
-			"schema":     pgField(cause, "SchemaName") + pgField(cause, "Schema"),
-			"table":      pgField(cause, "TableName") + pgField(cause, "Table"),
-			"constraint": pgField(cause, "ConstraintName") + pgField(cause, "Constraint"),
-			"detail":     pgField(cause, "Detail"),
-			"context":    pgField(cause, "Where"),
-			"age_ms":     time.Since(sent).Seconds() * 1000,
-		}
+		fields := fieldsOf(cause, sent)
 		if st != nil {
 			fields["statement"] = joinDistinct(st.queries)
 		}

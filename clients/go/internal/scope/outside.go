@@ -42,13 +42,26 @@ func (r *writingRoutines) isCalledIn(query string) bool {
 	return false
 }
 
+// ownXID returns the global transaction that code without an xid belongs to, and does not wait for, or "".
+func (s *Scope) ownXID() string {
+	if CheckXID(s.BarrierGID) == nil { // a gid can be any text
+		return s.BarrierGID
+	}
+	return s.outsideOf()
+}
+
 // entry returns the call of enter_outside() for a scope without an xid.
 func (s *Scope) entry() string {
-	own := s.outsideOf()
-	if CheckXID(s.BarrierGID) == nil { // a gid can be any text
-		own = s.BarrierGID
+	return fmt.Sprintf("treaty_at.enter_outside('%s', %t)", s.ownXID(), s.BarrierGID != "")
+}
+
+// requireHook refuses a text that ends its own transactions, unless the extension makes it wait.
+func (st *Statement) requireHook(conn Conn) error {
+	d := st.direct
+	if d.target.version.Load() < rereadVersion || st.ctx.Value(ownSQLKey{}) != nil || d.status == Failed {
+		return nil
 	}
-	return fmt.Sprintf("treaty_at.enter_outside('%s', %t)", own, s.BarrierGID != "")
+	return d.noteUninstall(conn.Exec(st.ctx, "SELECT treaty_at.require_hook()"))
 }
 
 // isGuarded reports whether a statement without an xid waits.
@@ -148,7 +161,8 @@ func (st *Statement) restartOutside(conn Conn, changed bool, err error) (again b
 	st.ByKey, st.Wrapped = false, false
 	switch {
 	case commits:
-		st.guarded, st.Waits, err = false, false, nil
+		st.guarded, st.Waits, st.Watched = false, false, false
+		err = st.requireHook(conn)
 	case inAutocommit:
 		err = st.startWrapped(conn)
 	default:

@@ -32,10 +32,19 @@ def is_behind_barrier(binding: Binding) -> bool:
     return bool(binding.barrier and binding.barrier.has_started)
 
 
+def own_xid_sql(binding: Binding) -> str:
+    """The global transaction that the code belongs to, and does not wait for."""
+    return literal(binding.barrier.gid if binding.barrier else binding.outside_of or "")
+
+
 def entry_sql(binding: Binding) -> str:
     """It takes the place of the join, and returns a row if the extension's hook is active."""
-    own = binding.barrier.gid if binding.barrier else binding.outside_of or ""
-    return f"SELECT 1 WHERE treaty_at.enter_outside({literal(own)}, {is_behind_barrier(binding)})"
+    return f"SELECT 1 WHERE treaty_at.enter_outside({own_xid_sql(binding)}, {is_behind_barrier(binding)})"
+
+
+def needs_extension(text: Text) -> bool:
+    """True for a text that writes between its own transaction control, where no probe fits."""
+    return text.kind is Kind.ESCAPE and text.states_write and not _is_own_sql.get()
 
 
 def must_wait(binding: Binding, text: Text) -> bool | None:

@@ -33,7 +33,7 @@ from .._errors import Conflict, Error, can_repeat, conflict_row, row_token, sqls
 from .._io import BlockingContext, run
 from .failures import Savepoints, fields_of, replaces
 from .links import Link, Query, Status
-from .outside import WritingRoutines, entry_sql, is_behind_barrier, is_by_key, must_wait
+from .outside import WritingRoutines, entry_sql, is_behind_barrier, is_by_key, must_wait, needs_extension, own_xid_sql
 from .probes import is_clear
 from .rows import discard_rows, is_server_side, replay_copy, spool_copy
 from .sql import NO_CONTROL, Guard, Kind, Lock, Scans, Text, classify, literal
@@ -284,6 +284,8 @@ class Session:
         text = classify(sql, "\\" in sql and link.setting("standard_conforming_strings") == "off")
         if not binding.xid and await self._waits_outside(binding, sql, text):
             return text._replace(guard=Guard.ALL)
+        if not binding.xid and needs_extension(text) and self._target.version >= REREAD_VERSION:
+            await self._require_hook()
         if not is_involved:
             if not await self._needs_mark(binding, text):
                 return None
@@ -291,6 +293,12 @@ class Session:
         elif text.kind is Kind.PASSIVE and binding.xid and self._local and self._local.xid and _CHECKS.search(sql):
             return text._replace(kind=Kind.QUERY)
         return text
+
+    async def _require_hook(self) -> None:
+        link = self.link
+        await link.flush()
+        if link.status() is not Status.FAILED and await link.ask_aside(link.test(_HAS_CAPTURE)):
+            await link.ask_aside(link.test("treaty_at.require_hook()"))
 
     async def _needs_mark(self, binding: Binding, text: Text) -> bool:
         return text.changes_rows and not binding.must_not_write and await self._role_is_strict()
@@ -365,6 +373,7 @@ class Session:
                     await self._raise_verdict(binding, error)
                     if repeatable and not binding.xid and sqlstate(error) == "2D000" and text.scans is Scans.CODE:
                         if not await self._needs_mark(binding, text):  # a procedure commits, which no wrapper allows
+                            await self._require_hook()
                             return await send()
                     if not (repeatable and can_repeat(error)) or binding.ended or time.monotonic() > deadline:
                         raise
@@ -395,6 +404,8 @@ class Session:
                 except Exception as error:
                     await self._await_causes(error, sent, sql, text, query)
                     raise
+                if not in_autocommit:  # the COMMIT can fail on an undecided row
+                    self._local = self._local or _Local()
         except Exception as error:
             if in_autocommit and fields_of(error):
                 return None
@@ -790,7 +801,12 @@ class Session:
         if not local or not local.xid or not local.binding or link.status() is Status.FAILED:
             if local and local.writes:  # the server will roll back, and report no error
                 local.failure = LOST_WRITES
-            yield
+            sent = time.monotonic()
+            try:
+                yield
+            except Exception as error:
+                await self._after_failed_commit(error, sent)
+                raise
             await link.note_success(Kind.COMMIT)
             await self._end("rolled_back")
             return
@@ -830,6 +846,21 @@ class Session:
                 await self._abort(error)
                 raise
             await self._end("committed")
+
+    async def _after_failed_commit(self, error: Exception, sent: float) -> None:
+        """Raises unless the error of a COMMIT without an xid stands."""
+        link, binding = self.link, current_binding()
+        if binding.xid or self._target.version < REREAD_VERSION or not (fields := fields_of(error)):
+            return
+        await link.note_failure(error)
+        fields["age_ms"] = (time.monotonic() - sent) * 1000
+        try:
+            await link.command(f"SELECT treaty_at.after_failed_commit({own_xid_sql(binding)}, {_json_literal(fields)})")
+        except Exception as failure:
+            await link.note_failure(failure)
+            await self._abort(failure)
+            if replaces(failure):
+                raise
 
     async def _register_locks(self, binding: Binding, body: str) -> None:
         """A branch that only keeps locks is no work. After the decision, nobody needs them."""

@@ -64,6 +64,7 @@ import treaty.ConflictException;
 import treaty.Once;
 import treaty.RolledBackException;
 import treaty.Treaty;
+import treaty.jdbc.Hook;
 import treaty.spring.internal.jpa.RequestSessions;
 
 /** Each public method is a check of a Spring default. The oracle reads the tables on a connection without Treaty. */
@@ -745,6 +746,22 @@ final class Checks {
             work.global(() -> work.local(read));
         }
         same(seen, List.of(5, 1, 2, 3, 4, 5, 1, 2, 3, 4, 5, 1, 2, 3, 4, 5));
+    }
+
+    public void outsideCodeControlsItsOwnTransactionsOnlyWithTheExtension() throws Exception {
+        if (!postgres) {
+            return;
+        }
+        try (HikariDataSource admin = Pools.of("POSTGRESQL_ADMIN_URL", 1)) {
+            var hooked = new JdbcTemplate(new Hook(null, true).wrap(admin));
+            String text = "BEGIN; DELETE FROM items WHERE id = '" + prefix + "'; COMMIT";
+            if (hooked.queryForObject("SELECT treaty_at.is_native()", Boolean.class)) {
+                Treaty.outside(() -> hooked.execute(text));
+            } else {
+                expect("a refusal", () -> Treaty.outside(() -> hooked.execute(text)),
+                        error -> error.getMessage().contains("controls its own transactions"));
+            }
+        }
     }
 
     public void aDriverWithOtherInternalsIsRefused() throws Exception {

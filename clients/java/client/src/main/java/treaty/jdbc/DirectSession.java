@@ -1,6 +1,7 @@
 package treaty.jdbc;
 
 import java.sql.Connection;
+import java.sql.PreparedStatement;
 import java.sql.SQLException;
 import java.sql.Savepoint;
 import java.time.Duration;
@@ -144,6 +145,9 @@ final class DirectSession extends Session {
             return runWrapped(context, repeatable, () -> callAndWait(text, repeatable, false, call));
         } else if (autocommit && text.kind() == Kind.QUERY && text.changesRows()) {
             return runWrappedOnce(context, false, call);
+        }
+        if (text.kind() == Kind.ESCAPE && text.writes() && canGuardOutside()) {
+            askCapture("SELECT treaty_at.require_hook()"); // no probe fits between the text's own transaction control
         }
         if (text.kind() == Kind.ESCAPE) {
             savepoints.loseTrack(); // also if it fails halfway
@@ -407,10 +411,15 @@ final class DirectSession extends Session {
             }, autosave);
         } catch (SQLException failure) {
             refusal = autosave || postgres.isAborted() ? earlier : refusal;
-            if (Postgres.fieldsOf(failure) == null || FAILED_WAIT.matcher(failure.getSQLState()).lookingAt()) {
+            if (replaces(failure)) {
                 throw failure;
             }
         }
+    }
+
+    /** Returns whether a wait has failed, so that the error before it does not count. */
+    private static boolean replaces(SQLException failure) {
+        return Postgres.fieldsOf(failure) == null || FAILED_WAIT.matcher(failure.getSQLState()).lookingAt();
     }
 
     /** Takes the fields of a server's error, or null. */
@@ -519,10 +528,16 @@ final class DirectSession extends Session {
         }
     }
 
-    private void chooseOutsideEntry() {
+    /** Returns the global transaction that code without an xid belongs to, and does not wait for, or "". */
+    private String ownXid() {
         String gid = hook.context().scope().barrierGid();
         String own = gid != null ? gid : hook.outsideOf();
-        String entry = "'" + (Scope.isXid(own) ? own : "") + "', " + (gid != null); // a gid can be any text
+        return Scope.isXid(own) ? own : ""; // a gid can be any text
+    }
+
+    private void chooseOutsideEntry() {
+        String gid = hook.context().scope().barrierGid();
+        String entry = "'" + ownXid() + "', " + (gid != null);
         enteredOutside &= entry.equals(outsideEntry);
         outsideEntry = entry;
     }
@@ -592,7 +607,7 @@ final class DirectSession extends Session {
             if (commits) {
                 sealAndRegister();
             }
-            result = call.call();
+            result = commits ? commit(call) : call.call();
         } catch (SQLException e) {
             rollBackAfter(e); // it may be sealed and registered, and must take no more statements
             finish(e, false);
@@ -605,6 +620,30 @@ final class DirectSession extends Session {
         }
         local = postgres.isIdle() ? null : ended;
         return result;
+    }
+
+    /** Without an xid no seal has run the deferred checks, so the COMMIT's error waits for what may have caused it. */
+    private Object commit(Computation<Object, SQLException> call) throws SQLException {
+        long sent = System.nanoTime();
+        try {
+            return call.call();
+        } catch (SQLException e) {
+            Map<String, Object> fields = Postgres.fieldsOf(e);
+            if (outsideEntry == null || hasJoined() || !mayDependOnRows(fields)) {
+                throw e;
+            }
+            fields.put("age_ms", (System.nanoTime() - sent) / 1e6);
+            try (PreparedStatement wait = connection.prepareStatement("SELECT treaty_at.after_failed_commit(?, ?)")) {
+                wait.setString(1, ownXid());
+                wait.setString(2, Json.write(fields));
+                wait.execute();
+            } catch (SQLException failure) {
+                if (replaces(failure)) {
+                    throw failure;
+                }
+            }
+            throw e;
+        }
     }
 
     private void sealAndRegister() throws SQLException {
@@ -668,7 +707,10 @@ final class DirectSession extends Session {
             Object result = call.call();
             sealAndRegister();
             committing = true;
-            send("COMMIT");
+            commit(() -> {
+                send("COMMIT");
+                return null;
+            });
             finish(null, true);
             return result;
         } catch (Throwable e) {

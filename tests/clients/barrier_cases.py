@@ -32,7 +32,7 @@ def barrier_keeps_the_ledger_balanced_when_responses_are_lost_and_repeated(s, db
         attempts[query] += 1
         if attempts[query] <= data["losses"]:
             return (200, {"Content-Length": 99}, b"") if attempts[query] == 1 else (504, {}, b"")
-        return status, {}, json.dumps(answer).encode()
+        return status, {"TX-Receipt": "participant"}, json.dumps(answer).encode()
 
     url, refuse = s.world.peer.on(network), s.world.peer.on(lambda _: (409, {}, b"{}"))
     runs = {}

@@ -125,6 +125,8 @@ def export(tree: Path) -> Path:
         sys.exit(f"cannot read the commit {COMMIT}; this test needs the clone's history (git fetch --unshallow)")
     subprocess.run(["tar", "-x", "-C", tree], input=archive.stdout, check=True)
     replace(tree, "world.py", "/proxy/treaty-proxy", "/bin/treaty-proxy")  # the release's build had a link there
+    # As the changelog says, targets without receipts are declared: the mock's relays drop them.
+    replace(tree, "world.py", '"--http-targets",', '"--no-receipt-targets", world.peer.url, "--http-targets",')
     # Python 3.15 takes this argument of sqlite3.connect() only by name.
     replace(tree, "world.py", '"/sqlite.db", LIMIT_S', '"/sqlite.db", timeout=LIMIT_S')
     replace(tree, "python/on_wsgi.py", 'ENV["SQLITE_PATH"], 60', 'ENV["SQLITE_PATH"], timeout=60')

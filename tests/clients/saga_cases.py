@@ -25,7 +25,7 @@ ANSWER = {"by": 'Zoë "🙂"'}
 
 
 def reply(status: int, body: object) -> Reply:
-    return status, {}, json.dumps(body).encode()
+    return status, {"TX-Receipt": "participant"}, json.dumps(body).encode()
 
 
 class Order:

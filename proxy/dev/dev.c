@@ -117,7 +117,7 @@ static bool at_can_finish(struct dev_session *s, const cJSON *transaction,
 	const char *status =
 		cJSON_GetStringValue(cJSON_GetObjectItem(shown, "status"));
 	const bool rolls_back = status && strstr(status, "Rollback");
-	bool has_at = false, blocked = false;
+	bool has_at = false, waits = false, blocked = false;
 
 	for (const cJSON *b = branches ? branches->child : NULL; b;
 	     b = b->next) {
@@ -125,8 +125,13 @@ static bool at_can_finish(struct dev_session *s, const cJSON *transaction,
 			continue;
 		if (member_is(b, "mode", "AT")) {
 			has_at = true;
+			waits = member_is(
+					b, "why",
+					"waiting for another branch to complete") ||
+				member_is(b, "status",
+					  "PhaseTwo_RollbackFailed_Retryable");
 			blocked = false;
-		} else if (rolls_back && !member_is(b, "mode", "XA") &&
+		} else if (rolls_back && waits && !member_is(b, "mode", "XA") &&
 			   !member_is(b, "mode", "MSG")) {
 			blocked |= !cJSON_IsTrue(
 				cJSON_GetObjectItem(b, "in_flight"));

@@ -29,7 +29,7 @@ tenant = direct[0] + "?options=-csearch_path%3Dtenant"
 state = Path(w.folder, "it's state")
 PRELUDE = """
 api() { curl -sS --oauth2-bearer "$TREATY_TOKEN" --json "$2" "$TREATY_COORDINATOR_URL/api/v1/$1"; }
-begin() { xid=$(api transactions '{"name": "'$1'", "timeout_ms": 600000}' | jq -r .xid); }
+begin() { xid=$(api transactions '{"name": "'$1'", "timeout_ms": 600000, "ordered": '${2:-false}'}' | jq -r .xid); }
 add='UPDATE account SET balance = balance + 1'
 write() { begin $1; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'" -c "$add"
           mariadb -e "SET treaty_xid = '$xid'; $add"; }
@@ -170,7 +170,8 @@ def the_next_run_recovers_from_a_kill():
 
 def the_command_takes_part_in_the_recovery():
     set_balance(2)
-    # The command is a TCC participant. Only the write after its try can be undone without it.
+    # The command is a TCC participant. The transaction is ordered, so only the write after its try
+    # can be undone without it.
     port = free_port()
     wallet = f"http://127.0.0.1:{port}/"
     participant = f"""
@@ -182,7 +183,7 @@ class Handler(BaseHTTPRequestHandler):
         self.send_header("TX-Receipt", "participant")
         self.end_headers()
 HTTPServer(("127.0.0.1", {port}), Handler).handle_request()"""
-    dev = Dev(f"""begin mixed; psql -qX -c "SET treaty_xid = '$xid'" -c "$add"
+    dev = Dev(f"""begin mixed true; psql -qX -c "SET treaty_xid = '$xid'" -c "$add"
               api transactions/$xid/branches '{{"mode": "TCC", "confirm": "{wallet}", "cancel": "{wallet}", "data": {{}}}}'
               mariadb -e "SET treaty_xid = '$xid'; $add"; pause""")
     dev.says("paused")

@@ -1,7 +1,7 @@
 #include "tc/core/answer.h"
 
-#include "base/wire/xa_gid.h"
 #include "tc/core/operation.h"
+#include "tc/core/parts/prepared.h"
 
 #include <inttypes.h>
 
@@ -237,8 +237,8 @@ static uint64_t await_xa(const struct core *c, struct answer *a)
 	if (!has_open_xa(g))
 		return 0;
 	a->awaits_xa = true;
-	until_ms = (g->status == GTX_BEGIN ? c->now_ms : g->decided_ms) +
-		   XA_COMMIT_WAIT_MS;
+	until_ms = prepared_wait_ends_ms(
+		g->status == GTX_BEGIN ? c->now_ms : g->decided_ms);
 	return until_ms > c->now_ms ? until_ms : 0;
 }
 

@@ -461,7 +461,7 @@ static int set_up(struct at_resource *r, struct db *db)
 	if (rc == OK && !r->only_capture)
 		home_set_up(r, own);
 	if (rc == OK)
-		durability_watch(r, own);
+		keeper_watch_durability(r, own);
 	resource_give(r, own);
 	if (rc == OK)
 		(void)capture_state_of(r, true);

@@ -56,7 +56,7 @@ struct at_resource {
 	atomic_bool only_capture;    /* there is no undo table for the parser */
 	atomic_bool delegates;       /* at_resource_delegates() */
 	atomic_bool tables_suspect;  /* check them before the next write */
-	atomic_bool is_durable;      /* durability.c; when last seen */
+	atomic_bool is_durable;      /* the server, when last seen */
 	_Atomic uint64_t generation; /* of the undo table; 0: none */
 	/* The server instance that .generation was read from. */
 	_Atomic uint64_t generation_instance;
@@ -125,11 +125,6 @@ MUST_CHECK int undo_table_restore(struct at_resource *r, struct db *db,
 /* The same in the background, where no write needs them yet. */
 MUST_CHECK int undo_table_watch(struct at_resource *r, struct db *db);
 
-/* ---- durability.c ---- */
-
-/* Reads the server's settings again. A failure leaves the last verdict. */
-void durability_watch(struct at_resource *r, struct db *db);
-
 /* ---- generation.c ---- */
 
 /* Of the table that has the undo table's name plus `suffix`; 0 if there is none. Codes as
@@ -171,6 +166,8 @@ bool keeper_nap(struct at_resource *r, uint64_t ms);
 MUST_CHECK int keeper_start(struct at_resource *r);
 /* Delete what waits and stop. */
 void keeper_stop(struct at_resource *r);
+/* Reads MySQL's settings for durability again. A failure leaves the last verdict. */
+void keeper_watch_durability(struct at_resource *r, struct db *db);
 /* Old defence rows, and undo rows that a crash has left. */
 MUST_CHECK int keeper_purge(struct at_resource *r);
 

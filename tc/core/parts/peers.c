@@ -3,7 +3,7 @@
 #include "base/bytes.h"
 #include "base/hash.h"
 #include "base/url.h"
-#include "base/wire/xa_gid.h"
+#include "tc/core/parts/prepared.h"
 #include "tc/core/parts/saga_target.h"
 
 /*
@@ -599,8 +599,7 @@ static struct peer_link *stand_in_link_new(struct peers *ps,
 	struct buf name;
 
 	buf_init(&name, ps->mem);
-	buf_put_text(&name, XA_PREFIX);
-	buf_put(&name, database);
+	prepared_put_resource(&name, database);
 	if (buf_error(&name) == OK)
 		link = link_new(ps, buf_bytes(&name));
 	if (link)

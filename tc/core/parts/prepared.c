@@ -108,3 +108,14 @@ void prepared_put_json(struct json *j, const struct prepared_view *v)
 		j->out->error = E_NOMEM;
 	buf_fini(&text);
 }
+
+void prepared_put_resource(struct buf *out, struct bytes database)
+{
+	buf_put_text(out, XA_PREFIX);
+	buf_put(out, database);
+}
+
+uint64_t prepared_wait_ends_ms(uint64_t decided_ms)
+{
+	return decided_ms + XA_COMMIT_WAIT_MS;
+}

@@ -37,4 +37,10 @@ bool prepared_is_libtreaty(struct bytes data);
 bool prepared_put_name(struct buf *out, const struct prepared_view *v);
 bool prepared_put_statement(struct buf *out, const struct prepared_view *v);
 
+/* Appends the id of the XA resource of the database that has this AT resource id. */
+void prepared_put_resource(struct buf *out, struct bytes database);
+
+/* When a commit that was decided at that time stops waiting for its XA branches. */
+uint64_t prepared_wait_ends_ms(uint64_t decided_ms);
+
 #endif

@@ -1049,11 +1049,10 @@ bool capture_error_stands(struct treaty_at *at)
 
 /* ---- the commit ---- */
 
-int capture_commit_guarded(struct treaty_at *at, struct at_run *run)
+int capture_after_guarded_commit(struct treaty_at *at, struct at_run *run,
+				 uint64_t sent_us, int rc)
 {
-	const uint64_t sent_us = clock_us();
-	struct agent_conflict c = { 0 };
-	int failure = OK, rc = local_finish(at, 0, run, &c);
+	int failure = OK;
 
 	if (rc == OK || cause_await_after_commit(at, kept_locks_outside_of(at),
 						 sent_us, &failure))

@@ -59,7 +59,10 @@ bool capture_error_stands(struct treaty_at *at);
 
 /* As local_finish(). */
 MUST_CHECK int capture_commit(struct treaty_at *at, struct at_run *run);
-/* For a local transaction that has had only guarded statements. A deferred constraint's error waits. */
-MUST_CHECK int capture_commit_guarded(struct treaty_at *at, struct at_run *run);
+/* The COMMIT after guarded statements has ended with `rc`. Returns that code, unless a deferred
+ * constraint's error does not stand after its wait. `run` may be NULL. */
+MUST_CHECK int capture_after_guarded_commit(struct treaty_at *at,
+					    struct at_run *run,
+					    uint64_t sent_us, int rc);
 
 #endif

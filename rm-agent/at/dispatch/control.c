@@ -1,5 +1,6 @@
 #include "rm-agent/at/dispatch/control.h"
 
+#include "base/os/clock.h"
 #include "rm-agent/at/capture/statement.h"
 #include "rm-agent/at/dispatch/engine.h"
 
@@ -65,11 +66,15 @@ static int txn_commit(struct treaty_at *at, struct at_run *run)
 	int rc;
 
 	if (!local_is_failed(at) && db_state(at->db) != DB_FAILED) {
+		const bool was_guarded = at->local.capture.was_guarded;
+		const uint64_t sent_us = clock_us();
+
 		if (at->local.capture.has_joined)
 			return capture_commit(at, run);
-		return at->local.capture.was_guarded
-			       ? capture_commit_guarded(at, run)
-			       : local_finish(at, EXPLICIT_WAIT_MS, run, &c);
+		rc = local_finish(at, EXPLICIT_WAIT_MS, run, &c);
+		return was_guarded ? capture_after_guarded_commit(at, run,
+								  sent_us, rc)
+				   : rc;
 	}
 	if (!local_is_failed(at) && run && run->shape.says_rollback) {
 		rc = at_run_plain(at, run, "committing");

@@ -83,7 +83,10 @@ int answer_from_tomb(struct core *c, const struct request *rq,
 	    (rq->type == RQ_COMMIT && !committed) ||
 	    ((rq->type == RQ_ROLLBACK || rq->type == RQ_CANCEL) && committed)) {
 		a.err = E_STATE;
-		a.what = "it has already completed";
+		a.what =
+			known == E_TIMEOUT
+				? "this step's wait timed out before the answer came, and the saga has completed"
+				: "it has already completed";
 	}
 	if (rq->type == RQ_CANCEL && rq->remaining && committed) {
 		if (tomb != tombs_find(&c->tombs, tomb->number))

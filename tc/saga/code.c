@@ -28,6 +28,8 @@
  *    It therefore receives that refusal from its point of no return, which is not
  *    called unless the code asks for it again.
  *  - Waits share a name only after a timeout, so a name has at most one answer.
+ *  - An answer on which the function fails can be replaced. No plan has followed from
+ *    it, and code between steps has no effects, so nothing depends on it yet.
  */
 
 #define NAME_BYTES_MAX 255
@@ -91,6 +93,7 @@ void read_code(struct reading *r, const struct val *v)
 	struct bytes service;
 
 	def->code = true;
+	def->strict = r->edition >= SAGA_EDITION_3;
 	if (!read_keys(r, NULL, v, keys))
 		return;
 	def->name = read_name(r, NULL, v, "name", true);
@@ -404,27 +407,52 @@ static const struct task *hung_failure(const struct run *r)
 	return t && t->state == CODE_FAIL && t->st == TASK_STUCK ? t : NULL;
 }
 
-/* The journal's last entry, if it is a refusal. The function has run nothing since,
- * so another outcome contradicts no later entry. */
-static const struct task *last_refusal(const struct run *r)
+static const struct task *last_entry(const struct run *r)
 {
 	for (size_t i = r->n_tasks; i > 0; i--) {
 		const struct task *t = r->tasks[i - 1];
 
 		if (is_entry(t->state) && t->st != TASK_DROPPED)
-			return t->lost && t->refused ? t : NULL;
+			return t;
 	}
 	return NULL;
 }
 
-/* Lets the refused step hang in place of the function's failure. */
+/* The journal's last entry, if it is a refusal. The function has run nothing since,
+ * so another outcome contradicts no later entry. */
+static const struct task *last_refusal(const struct run *r)
+{
+	const struct task *t = last_entry(r);
+
+	return t && t->lost && t->refused ? t : NULL;
+}
+
+/* The call that asks the function for its next step, if that keeps failing. */
+static const struct task *failing_resume(const struct run *r)
+{
+	const struct task *t = active_after(r, NULL);
+
+	return t && t->state == CODE_RESUME &&
+			       r->frames[0]->mode == FRAME_FORWARD &&
+			       (t->failures > 0 || t->st == TASK_STUCK)
+		       ? t
+		       : NULL;
+}
+
+static bool is_completed_wait(const struct task *t)
+{
+	return t && is_wait(t->state) &&
+	       (t->st == TASK_DONE || t->st == TASK_SKIPPED);
+}
+
+/* Lets the step hang in place of the function's failure. */
 static void reopen_step(struct run *r, const struct task *step,
 			const struct task *failure)
 {
 	struct task *t = task_edit(r, step);
 
 	task_drop(r, task_edit(r, failure));
-	/* Their plans followed from the refusal, and would hide the step's next one. */
+	/* Their plans followed from its outcome, and would hide the step's next one. */
 	for (size_t i = t->id + 1; i < r->n_tasks; i++)
 		task_edit(r, r->tasks[i])->own = (struct bytes){ 0 };
 	t->st = TASK_STUCK;
@@ -432,6 +460,18 @@ static void reopen_step(struct run *r, const struct task *step,
 	t->seq = 0;
 	list_remove(&t->completed);
 	list_append(&r->active, &t->active);
+}
+
+bool code_retract_answer(struct run *r, const struct task *t)
+{
+	const struct task *resume = r->def->code ? failing_resume(r) : NULL;
+
+	/* Any other error, such as an outage, leaves the first answer standing. */
+	if (!resume || !bytes_equal(resume->error, BYTES("BadAnswer")) ||
+	    t != last_entry(r) || !is_completed_wait(t))
+		return false;
+	reopen_step(r, t, resume);
+	return true;
 }
 
 static bool is_exhausted(const struct task *t)
@@ -487,10 +527,34 @@ static int end_with_result(struct run *r, struct task *t, struct bytes json)
 		       : rc;
 }
 
+/* The function fails between two steps. A result can replace only the answer before that. */
+static int skip_resume(struct run *r, struct saga_event *e,
+		       const struct task *resume)
+{
+	const struct task *wait = last_entry(r);
+
+	if (e->task != SAGA_NO_TASK && e->task != resume->id &&
+	    !(wait && e->task == wait->id))
+		return OK;
+	if (e->output.len > 0 && is_completed_wait(wait)) {
+		e->task = wait->id;
+		reopen_step(r, wait, resume);
+		return OK;
+	}
+	r->no = is_completed_wait(wait)
+			? BYTES("the saga's function fails after an answer, so no step can be skipped: "
+				"supply the right answer as the result, or deploy code that goes on")
+			: BYTES("the saga's function fails between its steps, so no step can be skipped: "
+				"deploy code that goes on, or compensate");
+	return E_STATE;
+}
+
 int code_skip(struct run *r, struct saga_event *e)
 {
 	const struct task *failure = hung_failure(r), *step = last_refusal(r);
 
+	if (failing_resume(r))
+		return skip_resume(r, e, failing_resume(r));
 	if (!failure)
 		return OK;
 	if (step) {
@@ -571,6 +635,8 @@ int code_body(struct run *r, const struct task *t, struct bytes *out)
 	code_put_journal(r, step->id, &body);
 	buf_put_text(&body, ",\"protocol\":" PROTOCOL ",\"version\":");
 	val_write(val_member(plan, BYTES("version")), &body);
+	if (r->def->strict)
+		buf_put_text(&body, ",\"strict\":true");
 	if (step->limits.round)
 		buf_printf(&body, ",\"round\":%u",
 			   (unsigned)step->limits.round);

@@ -124,6 +124,25 @@ struct references {
 	struct buf needs;      /* of struct needed */
 };
 
+/* A step whose outcome is unknown is compensated without an output. A wait without
+ * an action is compensated only after its completion. */
+static void check_own_output(const struct references *all, bool required)
+{
+	const struct state *s = &all->r->def->states[all->step];
+	struct path steps = { NULL, BYTES("steps"), 0 };
+	struct path step = { &steps, { 0 }, all->step };
+	struct path here = { &step, BYTES("compensation_input"), 0 };
+
+	if (required && s->service.len > 0 && all->r->edition >= SAGA_EDITION_3)
+		reading_fail(
+			all->r, &here,
+			"'%.*s' has no output if its outcome is unknown, and this "
+			"compensation would then hang: give the reference a "
+			"default, as in [%.*s].id ?: null",
+			(int)s->name.len, (const char *)s->name.data,
+			(int)s->name.len, (const char *)s->name.data);
+}
+
 static void add_reference(void *ctx, struct bytes name, bool required)
 {
 	struct references *all = ctx;
@@ -138,8 +157,10 @@ static void add_reference(void *ctx, struct bytes name, bool required)
 						sizeof needed });
 		return;
 	}
-	if (to == all->step && all->compensation)
+	if (to == all->step && all->compensation) {
+		check_own_output(all, required);
 		return;
+	}
 	ref = reading_array(all->r, 1, sizeof *ref);
 	if (!ref)
 		return;

@@ -476,6 +476,8 @@ const struct catch *code_catch(struct run *r, struct task *t);
 MUST_CHECK int code_admit(struct run *r, struct task *t);
 /* Before an operator's forward. Returns whether it has set the run going itself. */
 bool code_forward(struct run *r);
+/* Reopens this completed wait, if the code reports that it cannot read the answer. */
+bool code_retract_answer(struct run *r, const struct task *t);
 /* Gives a step a new round if the service has stored that its attempts are used up. */
 void code_renew(struct task *t);
 /* Before an operator's skip, whose task or result it may change in *e.

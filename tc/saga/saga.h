@@ -122,6 +122,7 @@ void saga_def_free(struct saga_def *def); /* NULL is fine */
 enum saga_edition {
 	SAGA_EDITION_1, /* "MaxAttempts": 0 has no end */
 	SAGA_EDITION_2, /* "MaxAttempts": 0 is never again, as in Seata */
+	SAGA_EDITION_3, /* graphs and code are strict by default */
 	SAGA_EDITIONS,  /* how many; saga_def_new() reads the last one */
 };
 
@@ -427,10 +428,11 @@ bool saga_live_worn(const struct saga_live *live);
 
 /* What must be kept of a run, so that an answer from outside that is repeated
  * when the run has ended is known: 8 bytes for each name of each answer, and
- * nothing if there was none. Errors as of saga_step(). */
+ * as many for a wait that timed out. Errors as of saga_step(). */
 MUST_CHECK int saga_answers(const struct saga_def *def, struct bytes state,
 			    const struct mem *mem, struct buf *out);
-/* Is this event's answer one of them? E_NOTFOUND, E_NOMEM; E_INVALID: no JSON. */
+/* Is this event's answer one of them? E_TIMEOUT: no, its step timed out; E_NOTFOUND,
+ * E_NOMEM; E_INVALID: no JSON. */
 MUST_CHECK int saga_was_answered(struct bytes answers, const struct mem *mem,
 				 const struct saga_event *event);
 

@@ -410,11 +410,22 @@ static bool is_unfit(const struct task *t, const struct saga_event *e)
 	       (t->st == TASK_STUCK || (t->st == TASK_UNKNOWN && t->lost));
 }
 
+static int take_answer(struct run *r, const struct task *t,
+		       const struct saga_event *e, uint64_t answer)
+{
+	int rc = apply_step_answer(r, task_edit(r, t), e, answer);
+
+	r->answered = t->id;
+	if (rc == OK && is_unfit(t, e)) {
+		r->no = t->message;
+		return E_INVALID;
+	}
+	return rc;
+}
+
 static int answer_task(struct run *r, const struct task *t,
 		       const struct saga_event *e, uint64_t answer)
 {
-	int rc;
-
 	if (t->st > TASK_CALL)
 		return refuse_late(r, t);
 	if (r->frames[t->frame]->mode != FRAME_FORWARD)
@@ -427,13 +438,7 @@ static int answer_task(struct run *r, const struct task *t,
 				  " has passed, so it counts as refused");
 	if (e->answer != SAGA_DONE && wait_is_acting(r, t))
 		return early_keep(r, r->answered_step, answer, e);
-	r->answered = t->id;
-	rc = apply_step_answer(r, task_edit(r, t), e, answer);
-	if (rc == OK && is_unfit(t, e)) {
-		r->no = t->message;
-		return E_INVALID;
-	}
-	return rc;
+	return take_answer(r, t, e, answer);
 }
 
 int wait_answer(struct run *r, const struct saga_event *e)
@@ -455,6 +460,12 @@ int wait_answer(struct run *r, const struct saga_event *e)
 		return rc;
 	}
 	r->answered = t && t->answer ? t->id : SAGA_NO_TASK;
+	if (t && t->answer != answer.by_value && code_retract_answer(r, t)) {
+		rc = run_note(
+			r, t,
+			BYTES("takes another answer, because the code could not read the first"));
+		return rc == OK ? take_answer(r, t, e, answer.by_value) : rc;
+	}
 	if (t && t->answer)
 		return compare_answers(r, t->answer, answer);
 	early = early_find(r, r->answered_step);
@@ -489,6 +500,24 @@ static void put_answer(struct buf *out, struct bytes step, uint64_t answer)
 	buf_put_u64(out, hash_bytes(answer, step));
 }
 
+/* Stored in place of an answer's digest. */
+#define STEP_WAITED     4
+#define STEP_UNANSWERED 5
+#define STEP_TIMED_OUT  7
+
+/* Did it time out, and did no later wait take over its name? */
+static bool timed_out_for_good(const struct run *r, const struct task *t)
+{
+	if (t->answer || t->st == TASK_SKIPPED || !task_waits(r, t) ||
+	    !bytes_equal(t->error, BYTES("timeout")))
+		return false;
+	for (size_t i = t->id + 1; i < r->n_tasks; i++)
+		if (task_waits(r, r->tasks[i]) &&
+		    bytes_equal(task_name(r, r->tasks[i]), task_name(r, t)))
+			return false;
+	return true;
+}
+
 int wait_put_answers(const struct run *r, struct buf *out)
 {
 	struct bytes step;
@@ -496,17 +525,19 @@ int wait_put_answers(const struct run *r, struct buf *out)
 	for (size_t i = 0; r->def->waits && i < r->n_tasks; i++) {
 		const struct task *t = r->tasks[i];
 		struct bytes name = task_name(r, t);
+		uint64_t answer =
+			timed_out_for_good(r, t) ? STEP_TIMED_OUT : t->answer;
 		int rc;
 
-		if (!t->answer)
+		if (!answer)
 			continue;
 		rc = step_of(r, t, &step);
 		if (rc != OK)
 			return rc;
-		buf_put_u64(out, hash_u64(t->answer, t->id));
-		put_answer(out, name, t->answer);
+		buf_put_u64(out, hash_u64(answer, t->id));
+		put_answer(out, name, answer);
 		if (!bytes_equal(step, name))
-			put_answer(out, step, t->answer);
+			put_answer(out, step, answer);
 	}
 	LIST_EACH(node, &r->early) {
 		const struct early *early =
@@ -547,12 +578,12 @@ int saga_was_answered(struct bytes answers, const struct mem *mem,
 	arena_fini(&a);
 	if (rc != OK || has_answer(answers, event, answer.by_value))
 		return rc;
-	return has_answer(answers, event, answer.by_text) ? OK : E_NOTFOUND;
+	if (has_answer(answers, event, answer.by_text))
+		return OK;
+	return has_answer(answers, event, STEP_TIMED_OUT) ? E_TIMEOUT
+							  : E_NOTFOUND;
 }
 
-/* Stored in place of an answer's digest. */
-#define STEP_WAITED     4
-#define STEP_UNANSWERED 5
 /* Failed code may have had a wait of any name ahead of it. */
 #define ANY_UNANSWERED hash_u64(6, 0)
 

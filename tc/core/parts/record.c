@@ -108,6 +108,7 @@ enum machine_tag {
 	MACHINE_DOCUMENT = 1,
 	MACHINE_ADDED = 2,
 	MACHINE_EDITION = 3,
+	MACHINE_IS_EDITION_3 = 4,
 };
 
 enum topic_tag {
@@ -260,7 +261,7 @@ static const struct member of_saga[] = {
 static const struct member of_machine[] = {
 	[MACHINE_DOCUMENT] = { TEXT, AT(document), 0 },
 	[MACHINE_ADDED] = { NUMBER, AT(added_wall_ms), UINT64_MAX },
-	[MACHINE_EDITION] = { CHOICE, AT(edition), SAGA_EDITIONS - 1 },
+	[MACHINE_EDITION] = { CHOICE, AT(edition), SAGA_EDITION_2 },
 };
 #undef AT
 
@@ -349,9 +350,16 @@ void record_put_saga(struct buf *out, const struct saga_record *r)
 	put(out, 1, of_saga, ARRAY_LEN(of_saga), r);
 }
 
+/* 0.9.0 takes an edition above 2 for damage, but skips a tag that it does not know. */
 void record_put_machine(struct buf *out, const struct machine_record *r)
 {
-	put(out, 1, of_machine, ARRAY_LEN(of_machine), r);
+	struct machine_record readable = *r;
+
+	if (r->edition == SAGA_EDITION_3)
+		readable.edition = SAGA_EDITION_2;
+	put(out, 1, of_machine, ARRAY_LEN(of_machine), &readable);
+	tagged_put_number(out, MACHINE_IS_EDITION_3,
+			  r->edition == SAGA_EDITION_3);
 }
 
 void record_put_topic(struct buf *out, const struct topic_record *r)
@@ -566,10 +574,18 @@ int record_get_saga(struct saga_record *out, struct bytes body)
 	return OK;
 }
 
+static bool get_edition(void *record, const struct tagged *t)
+{
+	if (t->tag == MACHINE_IS_EDITION_3)
+		((struct machine_record *)record)->edition = SAGA_EDITION_3;
+	return true;
+}
+
 int record_get_machine(struct machine_record *out, struct bytes body)
 {
 	struct machine_record record = { 0 };
-	int rc = get(&record, of_machine, ARRAY_LEN(of_machine), body, NULL);
+	int rc = get(&record, of_machine, ARRAY_LEN(of_machine), body,
+		     get_edition);
 
 	if (rc != OK)
 		return rc;

@@ -95,10 +95,15 @@ int handle_machine_put(struct core *c, const struct request *rq)
 		return request_deny(c, rq, E_LIMIT,
 				    "document longer than "
 				    "application_data_max");
+	/* It keeps its edition, even if today's would refuse the document. */
+	old = machines_with(ms, rq->text);
+	if (old)
+		return answer_existing(c, rq, old);
 	if (!ids_have(&c->ids, 1))
 		return request_park(c, rq);
 	buf_init(&why, &c->fx.arena.as_mem);
-	rc = machine_new(&m, ms, c->ids.next, 0, rq->text, &why);
+	rc = machine_new(&m, ms, c->ids.next, 0, rq->text, SAGA_EDITIONS - 1,
+			 &why);
 	if (rc == E_INVALID && buf_error(&why) == OK)
 		return request_deny(c, rq, rc, buf_text(&why));
 	if (rc != OK)

@@ -68,6 +68,17 @@ struct machine *machines_version(const struct machines *ms, struct bytes name,
 	return NULL;
 }
 
+struct machine *machines_with(const struct machines *ms, struct bytes document)
+{
+	LIST_EACH(node, &ms->put) {
+		struct machine *m = CONTAINER_OF(node, struct machine, put);
+
+		if (bytes_equal(m->document, document))
+			return m;
+	}
+	return NULL;
+}
+
 /* ---- making ---- */
 
 struct binding { /* what a definition asks for while it is read */
@@ -187,14 +198,15 @@ static int allocate(struct machine **out, struct machines *ms, uint64_t id,
 }
 
 int machine_new(struct machine **out, struct machines *ms, uint64_t id,
-		uint64_t owner, struct bytes document, struct buf *why)
+		uint64_t owner, struct bytes document,
+		enum saga_edition edition, struct buf *why)
 {
 	struct machine *m;
 	int rc = allocate(&m, ms, id, owner, document);
 
 	if (rc != OK)
 		return rc;
-	m->edition = SAGA_EDITIONS - 1;
+	m->edition = edition;
 	rc = define(ms, m, why);
 	if (rc == OK)
 		*out = m;

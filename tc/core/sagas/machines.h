@@ -57,7 +57,7 @@ void machines_fini(struct machines *ms); /* and every machine */
 /* Not among them yet. E_INVALID: *why gains "path: reason"; E_NOMEM. */
 MUST_CHECK int machine_new(struct machine **out, struct machines *ms,
 			   uint64_t id, uint64_t owner, struct bytes document,
-			   struct buf *why);
+			   enum saga_edition edition, struct buf *why);
 /* Of one that is not among them (any more). */
 void machine_free(struct machines *ms, struct machine *m);
 
@@ -71,6 +71,8 @@ struct machine *machines_by_id(const struct machines *ms, uint64_t id);
 struct machine *machines_newest(const struct machines *ms, struct bytes name);
 struct machine *machines_version(const struct machines *ms, struct bytes name,
 				 struct bytes version);
+/* The deployed one with exactly this document; NULL if there is none. */
+struct machine *machines_with(const struct machines *ms, struct bytes document);
 
 /* Loading: any order, then all are built. E_NOMEM; E_CORRUPT: an id twice, or
  * a document that is not what it was. After E_NOMEM build again. */

@@ -359,25 +359,37 @@ static int begin(struct core *c, const struct request *rq, struct begin *b)
 /* With a document of its own: its machine goes with it. */
 static int begin_own(struct core *c, const struct request *rq)
 {
+	struct machines *ms = &c->sagas->machines;
 	struct begin b = { .own = true };
 	const struct saga_key *key;
-	struct buf why;
+	struct buf why, older_why;
+	bool is_refused;
 	int rc;
 
 	buf_init(&why, &c->fx.arena.as_mem);
-	rc = machine_new(&b.machine, &c->sagas->machines, c->ids.next,
-			 c->ids.next, rq->text, &why);
+	buf_init(&older_why, &c->fx.arena.as_mem);
+	rc = machine_new(&b.machine, ms, c->ids.next, c->ids.next, rq->text,
+			 SAGA_EDITIONS - 1, &why);
+	is_refused = rc == E_INVALID;
+	/* It may repeat a start that an earlier edition has accepted. */
+	if (is_refused && rq->business_key.len > 0)
+		rc = machine_new(&b.machine, ms, c->ids.next, c->ids.next,
+				 rq->text, SAGA_EDITION_2, &older_why);
 	if (rc == E_INVALID && buf_error(&why) == OK)
 		return request_deny(c, rq, rc, buf_text(&why));
 	if (rc != OK)
 		return E_NOMEM;
 	b.machine->added_wall_ms = c->wall_ms;
 	rc = known_key(c, rq, saga_def_name(b.machine->def), &key);
-	if (rc == OK && !key)
+	if (rc == OK && !key && !is_refused)
 		return begin(c, rq, &b);
-	if (rc == OK)
+	if (rc == OK && key)
 		rc = answer_known(c, rq, b.machine, key);
-	machine_free(&c->sagas->machines, b.machine);
+	else if (rc == OK)
+		rc = buf_error(&why) == OK
+			     ? request_deny(c, rq, E_INVALID, buf_text(&why))
+			     : E_NOMEM;
+	machine_free(ms, b.machine);
 	return rc;
 }
 

@@ -22,7 +22,8 @@ void saga_say_waits(struct core *c, const struct gtx *g,
 /* Of the run whose end is core.sagas.turn. OK or E_NOMEM. */
 MUST_CHECK int saga_keep_answers(struct core *c, const struct gtx *g,
 				 struct tomb *tomb);
-/* OK: this answer was given before. E_NOTFOUND: or it is another request. */
+/* OK: this answer was given before. E_TIMEOUT: its step timed out. Otherwise, and for
+ * another request, E_NOTFOUND. */
 MUST_CHECK int saga_answer_known(struct core *c, const struct request *rq,
 				 const struct tomb *tomb);
 /* The same, given only tomb.answers. */

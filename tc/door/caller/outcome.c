@@ -182,6 +182,16 @@ static bool shows_no_start(const struct caller_answer *a)
 	return false;
 }
 
+/* A saga as code has failed on the answer to its wait, which can then be corrected. */
+static bool blames_answer(struct arena *arena, const struct caller_answer *a)
+{
+	struct bytes name;
+
+	return a->http == 500 &&
+	       member(arena, a, "error", NAME_MAX, &name) == OK &&
+	       bytes_equal(name, BYTES("BadAnswer"));
+}
+
 /* Tells the 425 of a package's barrier from that of a participant that works asynchronously. */
 static bool shows_held_barrier(struct arena *arena,
 			       const struct caller_answer *a)
@@ -315,6 +325,8 @@ void caller_outcome(struct branch_done *done, struct arena *arena,
 				? "remove it from receipt_targets, and "
 				: "");
 	done->error = buf_bytes(&text);
+	if (call && m == UNKNOWN && blames_answer(arena, answer))
+		done->error_name = BYTES("BadAnswer");
 	/* Refused for another reason than was said would be wrong. */
 	if (call && m == REFUSED && read_refusal(done, arena, answer) != OK) {
 		done->status = status_of(done->type, UNKNOWN);

@@ -217,7 +217,8 @@ static void read_head(struct reading *r, const struct val *v)
 	    !bytes_equal(word, BYTES("backward")))
 		reading_fail(r, &here, "this must be forward or backward");
 	r->def->deadline_ms = read_duration(r, NULL, v, "deadline_ms", 1);
-	r->def->strict = read_flag(r, NULL, v, "strict", false);
+	r->def->strict =
+		read_flag(r, NULL, v, "strict", r->edition >= SAGA_EDITION_3);
 	here.key = BYTES("deadline_ms");
 	if (r->def->forward && r->def->deadline_ms > 0)
 		reading_fail(r, &here, "recovery forward has no deadline");

@@ -120,11 +120,45 @@ lax = w.api(
     "sagas",
     {
         "wait_ms": 60000,
-        "definition": {"name": "lax", "steps": [{"name": "a", "action": w.url + "/a", "input": "$.[coupon]"}]},
+        "definition": {
+            "name": "lax",
+            "strict": False,
+            "steps": [{"name": "a", "action": w.url + "/a", "input": "$.[coupon]"}],
+        },
     },
 )["xid"]
 until(
     "the history notes the absent value",
     lambda: any("[coupon] is absent" in line["text"] for line in w.api("sagas/" + lax)["history"]),
 )
+
+
+def message(token, status, target, data, **members):
+    delivery = {"to": target, "data": data, **members}
+    return expect(status, token, "messages", {"name": "m", "submit": False, "deliveries": [delivery]})
+
+
+refund = {"name": "refund", "steps": [waits("approve"), {"name": "pay", "action": w.url + "/pay"}]}
+approval = {"business_key": "10", "step": "approve", "result": 1}
+secret = {"headers": {"X-Key": "hidden"}}
+starts = message(shop, 201, "sagas:start", {"definition": refund, "business_key": "10"}, **secret)["xid"]
+check("a delivery's headers are not shown", "hidden" not in json.dumps(w.api("messages/" + starts)))
+restart()
+check("an undecided message starts nothing", found(shop, "business_key=10") == [])
+expect(200, shop, f"messages/{starts}/submit", {"wait_ms": 60000})
+(run,) = found(shop, "business_key=10")
+message(other, 400, "sagas:complete", approval)
+approves = message(shop, 201, "sagas:complete", approval)["xid"]
+expect(200, shop, f"messages/{approves}/submit", {})
+until("the answer ends the saga", lambda: w.status(run) == "Committed")
+unlisted = {"name": "x", "steps": [{"name": "a", "action": "http://unlisted.invalid/"}]}
+message(shop, 403, "sagas:start", {"definition": unlisted})
+message(shop, 400, "sagas:start", None, data_base64="e30=")
+said = w.treaty("topic", "subscribe", "orders", "refunds", "sagas:start")
+check("a topic starts no saga", "a topic cannot start" in said.stderr, said)
+
+hasty = start(shop, "hasty", "11", {"name": "approve", "wait_for_answer_ms": 1})
+until("its wait times out", lambda: w.status(hasty) == "Rollbacked")
+late = expect(409, shop, "sagas/complete", {"business_key": "11", "step": "approve"})
+check("a late answer hears of the timeout", "timed out" in late["detail"], late)
 w.stop()

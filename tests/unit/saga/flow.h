@@ -23,6 +23,8 @@ static inline const struct saga_def *find_machine(void *ctx, struct bytes name)
 	return found && bytes_equal(saga_def_name(found), name) ? found : NULL;
 }
 
+static enum saga_edition documents_edition = SAGA_EDITIONS - 1;
+
 static inline struct saga_def *define(const char *json)
 {
 	static const struct saga_lookup lookup = { find_machine, NULL };
@@ -30,7 +32,8 @@ static inline struct saga_def *define(const char *json)
 	struct buf why;
 
 	buf_init(&why, &mem_heap);
-	if (saga_def_new(&def, &mem_heap, bytes_of(json), &lookup, &why) != OK)
+	if (saga_def_load(&def, &mem_heap, bytes_of(json), documents_edition,
+			  &lookup, &why) != OK)
 		fail_msg("%s", buf_text(&why));
 	buf_fini(&why);
 	return def;

@@ -17,7 +17,7 @@ static const char *const opening =
 	"\"action\":\"take\",\"compensation\":\"untake\"},"
 	"{\"name\":\"pay\",\"action\":\"pay\","
 	"\"compensation\":\"unpay\",\"wait_for_answer_ms\":5000,"
-	"\"compensation_input\":\"$.[pay]\"},{\"name\":\"ship\","
+	"\"compensation_input\":\"$.[pay] ?: null\"},{\"name\":\"ship\","
 	"\"action\":\"ship\",\"compensation\":\"unship\"}]}";
 
 static void test_an_early_answer_is_kept_until_its_step_waits(void **state)

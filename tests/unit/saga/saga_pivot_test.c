@@ -45,7 +45,9 @@ static void load(const char *json, const char *hex)
 
 		bytes[i] = (uint8_t)strtoul(pair, NULL, 16);
 	}
+	documents_edition = SAGA_EDITION_2;
 	begin(json, "{}");
+	documents_edition = SAGA_EDITIONS - 1;
 	turn()->state = (struct bytes){ bytes, n };
 	assert_int_equal(happens(SAGA_EV_RESUME), OK);
 }

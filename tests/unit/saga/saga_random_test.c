@@ -212,7 +212,8 @@ static struct saga_def *machine(struct play *p, const char *name, size_t n)
 static struct saga_def *graph(struct play *p, size_t n)
 {
 	buf_clear(&p->text);
-	buf_printf(&p->text, "{\"name\":\"graph\",%s\"steps\":[",
+	buf_printf(&p->text,
+		   "{\"name\":\"graph\",\"strict\":false,%s\"steps\":[",
 		   dice(p, 4) ? "" : "\"recovery\":\"forward\",");
 	for (size_t i = 0; i < n; i++) {
 		buf_printf(&p->text,

@@ -30,7 +30,26 @@ static void test_a_reference_needs_a_step_that_is_awaited(void **state)
 		"\"input\":\"$.[a]\"},{\"name\":\"b\",\"action\":\"b\","
 		"\"compensation\":\"unb\",\"after\":[\"a\"]},{\"name\":\"a\","
 		"\"action\":\"a\",\"compensation\":\"una\",\"after\":[],"
-		"\"compensation_input\":\"$.[a].id\"}]}"));
+		"\"compensation_input\":\"$.[a].id ?: null\"}]}"));
+}
+
+#define UNDO_READS(members, expression)                                        \
+	"{\"name\":\"g\",\"steps\":[{\"name\":\"a\"," members                  \
+	",\"compensation\":\"una\",\"compensation_input\":\"$." expression     \
+	"\"}]}"
+
+static void test_a_compensation_needs_a_default_for_its_own_step(void **state)
+{
+	(void)state;
+	expect_invalid(UNDO_READS("\"action\":\"a\"", "[a].id"),
+		       "$.steps[0].compensation_input: 'a' has no output");
+	expect_invalid(
+		UNDO_READS("\"action\":\"a\",\"wait_for_answer_ms\":1", "[a]"),
+		"give the reference a default");
+	saga_def_free(define(UNDO_READS("\"action\":\"a\"", "[a].id ?: 0")));
+	saga_def_free(define(
+		UNDO_READS("\"action\":\"a\"", "[a] == null ? 0 : [a].id")));
+	saga_def_free(define(UNDO_READS("\"wait_for_answer_ms\":1", "[a].id")));
 }
 
 static void test_references_are_checked_across_a_long_chain(void **state)
@@ -89,7 +108,7 @@ static void test_the_error_names_the_absent_value(void **state)
 static void test_without_strict_the_history_notes_it(void **state)
 {
 	(void)state;
-	begin("{\"name\":\"g\",\"steps\":[{\"name\":\"a\",\"action\":\"a\","
+	begin("{\"name\":\"g\",\"strict\":false,\"steps\":[{\"name\":\"a\",\"action\":\"a\","
 	      "\"compensation\":\"una\"},{\"name\":\"b\",\"action\":\"b\","
 	      "\"compensation\":\"unb\",\"input\":[\"$.[a].id\","
 	      "\"$.[a].x ?: 1\",\"$.[y] != null\"]}]}",
@@ -151,6 +170,8 @@ int main(void)
 			test_references_are_checked_across_a_long_chain),
 		cmocka_unit_test(
 			test_a_name_that_is_no_step_must_be_in_the_input),
+		cmocka_unit_test(
+			test_a_compensation_needs_a_default_for_its_own_step),
 		cmocka_unit_test(test_the_error_names_the_absent_value),
 		cmocka_unit_test(test_without_strict_the_history_notes_it),
 		cmocka_unit_test(test_a_strict_status_still_judges_a_refusal),

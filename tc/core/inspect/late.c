@@ -37,13 +37,25 @@ uint64_t late_waited_ms(const struct gtx *g, uint64_t wall_ms)
 	return waited;
 }
 
+/* For how long its step has failed, or has had no agent. */
+static uint64_t saga_failing_ms(const struct gtx *g, uint64_t wall_ms)
+{
+	const struct gtx_facts f = gtx_facts(g);
+
+	if (!f.hindered && (!f.asked || lane_served(f.asked)))
+		return 0;
+	return elapsed_ms(wall_ms, f.moved_wall_ms);
+}
+
 uint64_t late_by(const struct core *c, const struct gtx *g, uint64_t wall_ms)
 {
 	uint64_t waited;
 
 	if (gtx_is_frozen(g) || gtx_status_hung((int)g->status))
 		return 0;
-	waited = late_waited_ms(g, wall_ms);
+	waited = g->kind == KIND_SAGA && g->decided_wall_ms == 0
+			 ? saga_failing_ms(g, wall_ms)
+			 : late_waited_ms(g, wall_ms);
 	return waited > c->config.late_after_ms ? waited : 0;
 }
 
@@ -133,8 +145,10 @@ static void count_gtx(const struct core *c, const struct gtx *g,
 	if (gtx_is_frozen(g))
 		return;
 	if (f.asked)
-		count_waiting_transaction(f.asked->resource, g,
-					  late_by(c, g, wall_ms), f.error);
+		count_waiting_transaction(
+			f.asked->resource, g,
+			g->decided_wall_ms ? late_by(c, g, wall_ms) : 0,
+			f.error);
 	LIST_EACH(node, &g->branches) {
 		const struct branch *b = branch_at(node);
 		struct bytes error;

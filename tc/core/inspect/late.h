@@ -12,7 +12,8 @@
  *  - What hangs is not late: it is known already.
  *  - The saga of an engine is late when others have to end it, and cannot.
  *  - A saga is decided when it turns round, and late only if something of its
- *    way back has failed: it may have long steps.
+ *    way back has failed: it may have long steps. Before that it is listed as late
+ *    while a step fails or has no agent, but the counts are only of decisions.
  *
  * Pure. Ages go by the wall clock, so they go on over a restart.
  */
@@ -23,7 +24,8 @@
 uint64_t late_wall_ms(const struct core *c, uint64_t now_ms);
 /* For how long it has been waiting; 0: it is not decided, or not waiting. */
 uint64_t late_waited_ms(const struct gtx *g, uint64_t wall_ms);
-/* The same if that is longer than late_after_ms, and it does not hang; else 0. */
+/* The same, or the time for which a saga's step has failed, if that is longer than
+ * late_after_ms and it does not hang; else 0. */
 uint64_t late_by(const struct core *c, const struct gtx *g, uint64_t wall_ms);
 /* The transaction whose delivery is first in the line in which b waits, or NULL. */
 const struct gtx *late_key_holder(const struct core *c, const struct branch *b);

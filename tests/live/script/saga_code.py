@@ -41,6 +41,9 @@ def serve(request: Any) -> tuple[int, Json, bytes]:
     if "op=compensate" in request.path:
         return 200, {}, b"{}"
     name = body.get("step", {}).get("name", "")
+    answer = body["journal"][-1].get("result") if body["journal"] and not name else None
+    if answer in ("unreadable", "outage"):
+        return 500, {}, json.dumps({"error": "BadAnswer" if answer == "unreadable" else "Internal"}).encode()
     if name == "wordy":
         return 409, {}, json.dumps({"error": "Wordy", "message": "🙂é" * 5000}).encode()
     if "give_up" in body:
@@ -52,6 +55,11 @@ def serve(request: Any) -> tuple[int, Json, bytes]:
     plans = body["input"]["plans"]
     plan = plans[min(len(body["journal"]) + ("step" in body), len(plans) - 1)]
     return 200, {}, json.dumps({"result": name * body["input"]["times"], "next": plan}).encode()
+
+
+def serve_with_receipt(request: Any) -> tuple[int, Json, bytes]:
+    status, _, body = serve(request)
+    return status, {"TX-Receipt": "participant"}, body
 
 
 def plan(kind: str, name: str, ms: int = 600000, **options: Any) -> Json:
@@ -187,6 +195,28 @@ def a_wait_can_be_repeated_until_it_has_an_answer() -> None:
             same(status_of(f"sagas/{xid}/complete", {"step": "paid", "result": result}), http)
         ended(xid, status)
         same([entry.get("error") or entry["result"] for entry in calls[xid][-1]["journal"]], ["timeout", "remind", 30])
+
+
+def only_an_answer_that_the_code_cannot_read_can_be_corrected() -> None:
+    def answer(xid: str, result: object) -> int:
+        return status_of(f"sagas/{xid}/complete", {"step": "paid", "result": result})
+
+    runs = {
+        first: start(plan("undoable_wait", "paid"), plan("wait", "gate"), FAIL) for first in ("unreadable", "outage")
+    }
+    for first, xid in runs.items():
+        same(answer(xid, first), 200)
+        until("the function fails", lambda xid=xid: tc.api("sagas/" + xid)["last_error"])
+        same(status_of(f"sagas/{xid}/skip", {"reason": "test"}), 409)
+    same(answer(runs["outage"], 20), 409)
+    tc.api(f"sagas/{runs['outage']}/skip", {"reason": "test", "result": 20})
+    same([answer(runs["unreadable"], result) for result in ("unreadable", 20)], [200, 200])
+    restart()
+    same([answer(runs["unreadable"], result) for result in (20, "unreadable", 21)], [200, 409, 409])
+    for xid in runs.values():
+        tc.api(f"sagas/{xid}/complete", {"step": "gate"})
+        ended(xid, "Rollbacked")
+        same(undone(xid), [{"kind": "undoable_wait", "name": "paid", "result": 20}])
 
 
 def a_webhook_never_answers_another_saga_of_its_order() -> None:
@@ -371,6 +401,18 @@ def a_finished_run_always_has_its_result() -> None:
     same(tc.api("sagas", request)["run"]["data"]["result"], 7)
 
 
+def a_saga_that_keeps_failing_is_listed_as_late() -> None:
+    restart("--late-after=1ms")
+    waiting, failing = start(plan("wait", "paid"), DONE), start(plan("undoable", "broken"), DONE)
+    reaches(waiting, "awaiting")
+
+    def late() -> list[str]:
+        return [found["xid"] for found in tc.api("transactions?late=true")["transactions"]]
+
+    until("the failing saga is late", lambda: failing in late())
+    assert waiting not in late()
+
+
 CASES = (
     a_journal_and_a_sleep_survive_kill_9,
     the_code_receives_long_refusals_and_early_answers,
@@ -379,6 +421,7 @@ CASES = (
     a_step_without_undo_holds_off_a_rollback_only_until_the_code_goes_on,
     an_early_refusal_stops_the_point_of_no_return,
     a_wait_can_be_repeated_until_it_has_an_answer,
+    only_an_answer_that_the_code_cannot_read_can_be_corrected,
     a_webhook_never_answers_another_saga_of_its_order,
     options_and_the_version_survive_kill_9,
     a_repeated_name_without_an_argument_is_noted_once,
@@ -389,10 +432,11 @@ CASES = (
     a_finished_run_always_has_its_result,
     a_run_stores_the_setting_that_ignores_early_completions,
     a_step_that_outlasts_the_deadline_hangs_the_run_until_it_ends,
+    a_saga_that_keeps_failing_is_listed_as_late,
 )
 with tempfile.TemporaryDirectory() as folder:
     peer = Peer()
-    url = peer.on(serve)
+    url = peer.on(serve_with_receipt)
     tc = (
         Coordinator(
             SimpleNamespace(folder=folder, build=sys.argv[1], service_url=url, peer=peer),

@@ -74,7 +74,7 @@ type SagaRun struct {
 // none, with the error's Key as its IdempotencyKey.
 // It needs [Outside] in a transaction and behind a barrier.
 func (c *Client) StartSaga(ctx context.Context, saga Saga) (state SagaState, err error) {
-	if err := scope.Of(ctx).RefuseIndependentCall("starting a saga"); err != nil {
+	if err := scope.Of(ctx).RefuseSagaCall("starting a saga", "Client.StartSagaOnCommit"); err != nil {
 		return state, err
 	}
 	if saga.BusinessKey == "" {
@@ -95,6 +95,24 @@ func (c *Client) StartSaga(ctx context.Context, saga Saga) (state SagaState, err
 		e.Key = saga.BusinessKey
 	}
 	return state, err
+}
+
+// StartSagaOnCommit starts a saga if and only if the global transaction of ctx commits.
+// It returns [ErrRejected] if the coordinator would refuse this start now.
+// Find the run by its business key. The saga must have no Wait and no IdempotencyKey.
+func (c *Client) StartSagaOnCommit(ctx context.Context, saga Saga) error {
+	if saga.Wait != 0 || saga.IdempotencyKey != "" {
+		return errors.New("treaty: a saga that starts with the commit has no Wait and no IdempotencyKey; give it a BusinessKey")
+	}
+	return c.Send(ctx, Delivery{To: "sagas:start", Headers: saga.Headers, Data: object{
+		"machine":      optional(saga.Machine),
+		"version":      optional(saga.Version),
+		"definition":   saga.Definition,
+		"business_key": optional(saga.BusinessKey),
+		"input":        saga.Input,
+		"deadline_ms":  optional(milliseconds(saga.Deadline)),
+		"application":  optional(c.application),
+	}})
 }
 
 // SagaState returns the state of a saga.
@@ -124,8 +142,28 @@ func (c *Client) RefuseStep(ctx context.Context, step WaitingStep, name, message
 	return c.answerStep(ctx, "refuse", step, object{"error": optional(name), "reason": optional(message)})
 }
 
+// CompleteStepOnCommit completes a waiting step if and only if the global transaction of ctx commits.
+// It returns [ErrRejected] if the saga would refuse this answer now.
+func (c *Client) CompleteStepOnCommit(ctx context.Context, step WaitingStep, result any) error {
+	return c.answerStepOnCommit(ctx, "complete", step, object{"result": result})
+}
+
+// RefuseStepOnCommit refuses a waiting step if and only if the global transaction of ctx commits.
+// It returns [ErrRejected] if the saga would refuse this answer now.
+func (c *Client) RefuseStepOnCommit(ctx context.Context, step WaitingStep, name, message string) error {
+	return c.answerStepOnCommit(ctx, "refuse", step, object{"error": optional(name), "reason": optional(message)})
+}
+
+func (c *Client) answerStepOnCommit(ctx context.Context, verb string, step WaitingStep, answer object) error {
+	answer["step"], answer["xid"] = step.Name, optional(step.XID)
+	if step.XID == "" {
+		answer["business_key"], answer["machine"] = step.BusinessKey, optional(step.Machine)
+	}
+	return c.Send(ctx, Delivery{To: "sagas:" + verb, Data: answer})
+}
+
 func (c *Client) answerStep(ctx context.Context, verb string, step WaitingStep, body object) error {
-	if err := scope.Of(ctx).RefuseIndependentCall("answering a saga's step"); err != nil {
+	if err := scope.Of(ctx).RefuseSagaCall("answering a saga's step", "Client.CompleteStepOnCommit or RefuseStepOnCommit"); err != nil {
 		return err
 	}
 	path := "sagas/{xid}/" + verb

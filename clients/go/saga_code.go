@@ -39,8 +39,8 @@ type SagaFunc[T, In any] struct {
 	// be deterministic and free of effects. If it returns a [Refusal], the saga is
 	// compensated. After any other error the coordinator retries.
 	Run func(flow *Flow[T], input In) (result any, err error)
-	// Strict makes it an error, instead of a warning, if a step's name repeats
-	// without a [StepOptions.Argument].
+	// It is an error if a step's name repeats without a [StepOptions.Argument].
+	// Strict extends that to runs whose definition treatyd 0.9.0 or older has stored.
 	Strict bool
 }
 
@@ -121,7 +121,7 @@ func (s SagaFunc[T, In]) pass(f *Flow[T]) (response []byte, err error) {
 		defer func() {
 			if value := recover(); value != nil {
 				logf(f.errorLog, "treaty: saga %s panicked: %v\n%s", f.call.XID, value, debug.Stack())
-				f.stop(diagnose("Panic", "the saga's function or one of its steps panicked with %T; see the participant's log", value))
+				f.stop(f.blame("Panic", "the saga's function or one of its steps panicked with %T; see the participant's log", value))
 			}
 		}()
 		s.runFunction(f)
@@ -140,7 +140,7 @@ func (s SagaFunc[T, In]) runFunction(f *Flow[T]) {
 	if f.request.Version == 0 {
 		f.request.Version = s.Version
 	}
-	f.strict, f.compensates = s.Strict, f.call.Op == "compensate"
+	f.strict, f.compensates = s.Strict || f.request.Strict, f.call.Op == "compensate"
 	if f.request.Saga != s.Name || f.request.Version > s.Version {
 		f.stop(codeChanged("the run is %q version %d, but this URL serves %q version %d",
 			f.request.Saga, f.request.Version, s.Name, s.Version))
@@ -158,7 +158,7 @@ func (s SagaFunc[T, In]) runFunction(f *Flow[T]) {
 	case err != nil && (f.barrier == nil || errors.Is(err, ErrPaused)):
 		f.stop(err)
 	case err != nil:
-		f.stop(fmt.Errorf("%w: %v", diagnose("Internal",
+		f.stop(fmt.Errorf("%w: %v", f.blame("Internal",
 			"the saga's function failed with %s outside its steps; see the participant's log", errorType(err)), err))
 	default:
 		f.reach(sagaPlan{Kind: "done", Result: result})
@@ -167,6 +167,33 @@ func (s SagaFunc[T, In]) runFunction(f *Flow[T]) {
 
 func codeChanged(format string, args ...any) error {
 	return diagnose("CodeChanged", format+"; deploy code that can replay this run", args...)
+}
+
+// newAnswer returns the journal's last entry, if the function has just received it as
+// the answer to a wait. The coordinator lets such an answer be corrected.
+func (f *Flow[T]) newAnswer() *journalEntry {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	journal := f.request.Journal
+	if f.barrier == nil || f.request.Step != nil || len(journal) == 0 || f.position != len(journal) {
+		return nil
+	}
+	if last := &journal[len(journal)-1]; last.Error == "" && (last.Kind == "wait" || last.Kind == "undoable_wait") {
+		return last
+	}
+	return nil
+}
+
+// blame is diagnose for a failure of the function, which a new answer may have caused.
+func (f *Flow[T]) blame(code, format string, args ...any) error {
+	if answer := f.newAnswer(); answer != nil {
+		return badAnswer(answer, fmt.Sprintf(format, args...))
+	}
+	return diagnose(code, format, args...)
+}
+
+func badAnswer(answer *journalEntry, why string) error {
+	return diagnose("BadAnswer", "the code cannot read the answer to step %q, so answer it again to correct it: %s", answer.Name, why)
 }
 
 const concurrentSteps = "steps run one at a time: start none in a goroutine or inside an action, and limit one with its Timeout option"
@@ -210,6 +237,7 @@ type passRequest struct {
 	Journal []journalEntry
 	Step    *journalEntry
 	Round   int
+	Strict  bool
 	Poll    bool
 	GiveUp  *string `json:"give_up"`
 }
@@ -485,7 +513,15 @@ func (f *Flow[T]) replay(entry *journalEntry, out any) error {
 }
 
 func (f *Flow[T]) decode(what string, stored json.RawMessage, out any) error {
-	if json.Unmarshal(stored, out) != nil {
+	if err := json.Unmarshal(stored, out); err != nil {
+		if answer := f.newAnswer(); answer != nil {
+			why := fmt.Sprintf("it does not fit the type %T", out)
+			// The error's own text can quote the answer.
+			if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && e.Field != "" {
+				why += fmt.Sprintf(", whose %s is of type %s", e.Field, e.Type)
+			}
+			return f.stop(badAnswer(answer, why))
+		}
 		return f.stop(codeChanged("the stored value of %s does not fit the type %T", what, out))
 	}
 	if roundsInteger(stored, out) {

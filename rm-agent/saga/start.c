@@ -167,6 +167,65 @@ int treaty_saga_start(struct treaty *t,
 	return rc;
 }
 
+/* Adds the delivery to the bound transaction, and frees `payload`. */
+static int send_to_sagas(struct treaty *t, const char *target,
+			 struct buf *payload, const char *headers)
+{
+	struct treaty_tx *tx = treaty_current(t);
+	struct buf participant;
+	uint64_t id;
+	int rc = agent_tx_check(tx);
+
+	buf_init(&participant, &mem_heap);
+	put_participant(&participant, headers);
+	if (rc == OK &&
+	    (buf_error(payload) != OK || buf_error(&participant) != OK))
+		rc = agent_fail(E_NOMEM, "%s: out of memory", target);
+	if (rc == OK)
+		rc = agent_register(
+			tx,
+			&(struct agent_branch){
+				.mode = MODE_MSG,
+				.resource = bytes_of(target),
+				.participant = buf_bytes(&participant),
+				.application_data = buf_bytes(payload) },
+			&id, NULL);
+	buf_fini(&participant);
+	buf_fini(payload);
+	return rc;
+}
+
+int treaty_saga_start_on_commit(struct treaty *t,
+				const struct treaty_saga_options *options)
+{
+	const struct treaty_saga_options *o = options;
+	struct buf payload;
+	struct json j;
+	int rc = check_options(o);
+
+	if (rc == OK && o->document && o->document[0])
+		rc = check_object("document", o->document);
+	if (rc == OK && o->wait_ms > 0)
+		rc = agent_fail(E_INVALID,
+				"start of a saga: it begins after the commit, "
+				"so wait_ms must be 0");
+	if (rc != OK)
+		return rc;
+	buf_init(&payload, &mem_heap);
+	json_init(&j, &payload);
+	json_object(&j, NULL);
+	json_text_or_null(&j, "machine", bytes_of(o->machine));
+	json_text_or_null(&j, "version", bytes_of(o->version));
+	json_text_or_null(&j, "business_key", bytes_of(o->business_key));
+	json_number(&j, "deadline_ms", o->deadline_ms);
+	if (o->document && o->document[0])
+		json_raw(&j, "definition", bytes_of(o->document));
+	if (o->input)
+		json_raw(&j, "input", bytes_of(o->input));
+	json_end(&j);
+	return send_to_sagas(t, "sagas:start", &payload, o->headers);
+}
+
 int treaty_saga_graph_start(struct treaty_saga_graph *g, struct treaty *t,
 			    const struct treaty_saga_options *options,
 			    struct treaty_saga_run *out)
@@ -367,4 +426,54 @@ int treaty_saga_refuse(struct treaty *t, const char *xid, const char *step,
 					     .task = task,
 					     .error = bytes_of(error),
 					     .reason = bytes_of(reason) });
+}
+
+static int answer_on_commit(struct treaty *t, enum saga_move move,
+			    const struct treaty_saga_waiting *step,
+			    struct bytes value, const char *reason)
+{
+	const bool completes = move == MOVE_COMPLETE;
+	struct buf payload;
+	struct json j;
+
+	if (!step || step->size < sizeof *step)
+		return agent_fail(
+			E_INVALID,
+			"answer to a saga: the size of its step is not set");
+	if (completes && value.len > 0 && !json_valid(value))
+		return agent_fail(E_INVALID,
+				  "answer to a saga: the result is not JSON");
+	buf_init(&payload, &mem_heap);
+	json_init(&j, &payload);
+	json_object(&j, NULL);
+	json_text_or_null(&j, "xid", bytes_of(step->xid));
+	json_text_or_null(&j, "business_key", bytes_of(step->business_key));
+	json_text_or_null(&j, "machine", bytes_of(step->machine));
+	json_text_or_null(&j, "reason", bytes_of(reason));
+	if (step->name)
+		json_text(&j, "step", bytes_of(step->name));
+	else
+		json_number(&j, "task", step->task);
+	if (!completes)
+		json_text_or_null(&j, "error", value);
+	else if (value.len > 0)
+		json_raw(&j, "result", value);
+	json_end(&j);
+	return send_to_sagas(t, completes ? "sagas:complete" : "sagas:refuse",
+			     &payload, NULL);
+}
+
+int treaty_saga_complete_on_commit(struct treaty *t,
+				   const struct treaty_saga_waiting *step,
+				   const char *result, const char *reason)
+{
+	return answer_on_commit(t, MOVE_COMPLETE, step, bytes_of(result),
+				reason);
+}
+
+int treaty_saga_refuse_on_commit(struct treaty *t,
+				 const struct treaty_saga_waiting *step,
+				 const char *error, const char *reason)
+{
+	return answer_on_commit(t, MOVE_REFUSE, step, bytes_of(error), reason);
 }

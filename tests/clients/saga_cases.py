@@ -15,7 +15,7 @@ from itertools import cycle
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
-from cases import Service, adapter_case, case, same, unique
+from cases import FAIL, Service, adapter_case, block, case, same, unique
 from world import LIMIT_S, LONG, SAMPLE, Coordinator, World, fetch, until
 
 Json = dict[str, Any]
@@ -637,3 +637,46 @@ def a_delayed_message_is_cancelled(s: Service) -> None:
     s.run({"do": "cancel", "xid": partial}, error="rejected")
     s.run(*[{"do": "cancel", "xid": whole}, {"do": "cancel", "xid": partial, "remaining": True}] * 2)
     same((s.tc.outcome(whole), s.tc.outcome(partial), s.effects(note)), ("Rollbacked", "Committed", ["action"]))
+
+
+@adapter_case
+def saga_code_takes_the_correction_of_an_answer_that_it_cannot_read(s: Service) -> None:
+    script = undoable("seat"), {"name": "approve", "wait": True, "amount": True, "timeout_ms": 600000}
+    for verb, body in ("complete", {"step": "approve"}), ("skip", {}), ("refuse", {"step": "approve"}):
+        run = Script(s, *script).begin()
+        run.order("complete", step="approve", result={"amount": "20"})
+        run.fails_with("BadAnswer", 'cannot read the answer to step "approve"')
+        if verb == "refuse":
+            run.order(verb, **body, error="Declined")
+            same(run.judge("Rollbacked", [], ("seat",))["error"], "Declined")
+        else:
+            run.order(verb, **body, result={"amount": 20})
+            same(run.judge("Committed", ["seat"])["data"]["result"][1], 20)
+
+
+@case
+def saga_starts_and_is_answered_only_with_the_commit(s: Service) -> None:
+    def on_commit(name: str, **members: Any) -> Json:
+        return {"do": "on_commit", "name": name, **members}
+
+    for verb, status in ("complete", "Committed"), ("refuse", "Rollbacked"):
+        key = unique()
+        definition = {"name": "order", "steps": [{"name": "confirmed", "wait_for_answer_ms": 600000}]}
+
+        def start(amount: int, key: str = key, definition: Json = definition) -> Json:
+            return on_commit("start", definition=definition, input={"amount": amount}, business_key=key)
+
+        s.run(block(start(1), FAIL), error="application")
+        s.run(block(on_commit(verb, business_key=key, data=ANSWER)), error="rejected")
+        same(s.tc.outcome(s.run(block(start(2)))[0]), "Committed")
+        (saga,) = (run["xid"] for run in s.tc.api("sagas?business_key=" + key)["transactions"])
+        s.run(block(start(3)), error="rejected")
+
+        opposite = "refuse" if verb == "complete" else "complete"
+        s.run(block(on_commit(opposite, xid=saga, data=ANSWER), FAIL), error="application")
+        same(s.tc.outcome(s.run(block(on_commit(verb, business_key=key, data=ANSWER)))[0]), "Committed")
+        same(s.tc.outcome(saga), status)
+        run = s.tc.api("sagas/" + saga)["run"]
+        same(run["data"], {"amount": 2, "businessKey": key} | ({"confirmed": ANSWER} if verb == "complete" else {}))
+        if verb == "refuse":
+            same((run["error"], run["message"]), ("Declined", "no thanks"))

@@ -112,6 +112,7 @@ interface PassRequest {
 	journal: Entry[];
 	step?: Entry;
 	round?: number;
+	strict?: boolean;
 	poll?: boolean;
 	give_up?: string;
 }
@@ -187,7 +188,7 @@ async function storedOutcome<Connection>(tx: BarrierTransaction<Connection>, op:
 /** What a pass needs of its surroundings. Without a barrier, it only replays. */
 interface PassHost<Connection> {
 	barrier: Barrier<Connection> | undefined;
-	strict: boolean;
+	strict: boolean | undefined;
 	respond: (json: string) => void;
 	fail: (error: unknown) => void;
 	report: (error: unknown) => void;
@@ -254,6 +255,15 @@ class Pass<Connection> implements SagaRun<Connection> {
 		return unsettled();
 	}
 
+	/** Names the answer that the function has just received, if any. The coordinator lets it be corrected. */
+	blame(why: string): CallError {
+		const last = this.#position === this.#entries.length && !this.request.step ? this.#entries.at(-1) : undefined;
+		if (!last || !['wait', 'undoable_wait'].includes(last.kind) || last.error !== undefined)
+			return new CallError(why, 500, 'internal');
+		const remedy = `the code cannot read the answer to step "${last.name}", so answer it again to correct it`;
+		return new CallError(`${remedy}: ${why}`, 500, 'BadAnswer');
+	}
+
 	/** Returns the plan's entry, if the pass goes on. Past the last entry, the plan is the response. */
 	reach(plan: Entry): Entry | undefined {
 		const { kind, name } = plan;
@@ -295,7 +305,8 @@ class Pass<Connection> implements SagaRun<Connection> {
 	/** `count` says how many steps without an argument have this name. */
 	#announce(plan: Entry, count: number): void {
 		const repeats = `step "${plan.name}" repeats without an argument, so a replay in another order would take one step for another; give each an argument`;
-		if (count > 1 && this.host.strict) return void this.stop(diagnosis(new Error(repeats), 'RepeatedStep'));
+		if (count > 1 && (this.host.strict ?? this.request.strict))
+			return void this.stop(diagnosis(new Error(repeats), 'RepeatedStep'));
 		if (count === 2) process.emitWarning(`saga ${this.xid}: ${repeats}`, 'TreatyWarning');
 		const json = stringifyJson({ result: this.#result, next: { ...plan, version: this.version } });
 		// Staying busy for one turn of the event loop exposes a Promise.all() before any of its steps runs.
@@ -467,10 +478,11 @@ function guardActions<Connection>(pass: Pass<Connection>): SagaRun<Connection> {
 /**
  * Makes a function a saga. It is replayed from its start at every step, so the code between steps must be
  * deterministic and free of effects. `Input` is the caller's promise about the input, and is not checked.
- * A step's name that repeats without an argument is a warning, or with `strict` an error.
+ * A step's name that repeats without an argument is an error. It is only a warning with `strict: false`,
+ * and by default in a run whose definition treatyd 0.9.0 or older has stored.
  */
 export function defineSaga<Connection, Input = unknown>(
-	{ name, version = 1, strict = false }: { name: string; version?: number; strict?: boolean },
+	{ name, version = 1, strict }: { name: string; version?: number; strict?: boolean },
 	code: (saga: SagaRun<Connection>, input: Input) => Promise<unknown>,
 ): SagaFunction<Connection> {
 	if (!Number.isInteger(version) || version < 1)
@@ -503,10 +515,8 @@ export function defineSaga<Connection, Input = unknown>(
 			outside(() => run(pass, request.input as Input)).catch((error: unknown) => {
 				if (!barrier || diagnosisCode(error)) return pass.stop(error);
 				void pass.stop(
-					new CallError(
+					pass.blame(
 						`the saga's function failed with ${errorType(error)} outside its steps; see the participant's log`,
-						500,
-						'internal',
 					),
 				);
 				return report(error);

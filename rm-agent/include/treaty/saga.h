@@ -10,7 +10,6 @@
  *   treaty_saga_service_add(t, "stock", &service, shop);   who does the work
  *
  *   g = treaty_saga_graph_new("checkout", "1");            who wants it done
- *   treaty_saga_graph_strict(g);
  *   treaty_saga_graph_step(g, &(struct treaty_saga_step){
  *           .size = sizeof(struct treaty_saga_step), .name = "stock",
  *           .action = "stock", .compensation = "stock" });
@@ -351,6 +350,37 @@ TREATY_API int treaty_saga_refuse(struct treaty *t, const char *xid,
 				  const char *step, uint32_t task,
 				  const char *error, const char *reason);
 
+/* ---- starting and answering with the commit ---- */
+
+/* A saga's waiting step. Set .xid or .business_key. */
+struct treaty_saga_waiting {
+	size_t size;      /* sizeof(struct treaty_saga_waiting) */
+	const char *name; /* NULL: the step with this .task */
+	uint32_t task;
+	const char *xid;
+	const char *business_key; /* of a saga that this application started */
+	const char *machine; /* tells apart the sagas of one key; may be NULL */
+};
+
+/*
+ * As treaty_saga_start(), treaty_saga_complete() and treaty_saga_refuse(), but
+ * they take effect if and only if the thread's transaction commits. Each adds a
+ * delivery to it. Find a run by its business key; .wait_ms must be 0.
+ *
+ * TREATY_E_INVALID  the coordinator would refuse this start or answer now; the
+ *                   text says why. If it refuses it only after the commit, the
+ *                   delivery is a dead letter
+ * Other codes as of treaty_msg_send().
+ */
+TREATY_API int treaty_saga_start_on_commit(
+	struct treaty *t, const struct treaty_saga_options *options);
+TREATY_API int treaty_saga_complete_on_commit(
+	struct treaty *t, const struct treaty_saga_waiting *step,
+	const char *result, const char *reason);
+TREATY_API int treaty_saga_refuse_on_commit(
+	struct treaty *t, const struct treaty_saga_waiting *step,
+	const char *error, const char *reason);
+
 /* ---- writing a graph ---- */
 
 #define TREATY_SAGA_FOREVER UINT32_MAX
@@ -430,7 +460,7 @@ TREATY_API void treaty_saga_graph_deadline(struct treaty_saga_graph *g,
 TREATY_API void treaty_saga_graph_long_deadline(struct treaty_saga_graph *g,
 						uint64_t deadline_ms);
 /* A value that is absent fails its step, and a reference to a step that is not
- * awaited is refused. Recommended. */
+ * awaited is refused. Only treatyd 0.9.0 and older need this call for that. */
 TREATY_API void treaty_saga_graph_strict(struct treaty_saga_graph *g);
 /* Of the steps that have none of their own. */
 TREATY_API void treaty_saga_graph_retry(struct treaty_saga_graph *g,

@@ -19,7 +19,7 @@ type sagaItem struct {
 	TimeoutMS                   time.Duration `json:"timeout_ms"`
 	MaxAttempts                 int           `json:"max_attempts"`
 	Replay                      json.RawMessage
-	Pivot                       bool
+	Pivot, Amount               bool
 	Bug                         string
 	Race                        *sagaItem
 }
@@ -34,7 +34,7 @@ type sagaCart struct {
 
 // orderSaga returns the saga of ../README.md.
 func orderSaga[T any](insertEffect func(context.Context, T, ...any) error) treaty.SagaFunc[T, sagaCart] {
-	order := treaty.SagaFunc[T, sagaCart]{Name: "order", Version: 2, Strict: true}
+	order := treaty.SagaFunc[T, sagaCart]{Name: "order", Version: 2}
 	order.Run = func(flow *treaty.Flow[T], cart sagaCart) (any, error) {
 		work := func(ctx context.Context, tx T, name, key string, result *object) (object, error) {
 			if err := insertEffect(ctx, tx, flow.XID(), name, cart.Note, treaty.XID(ctx)); err != nil {
@@ -98,6 +98,11 @@ func orderSaga[T any](insertEffect func(context.Context, T, ...any) error) treat
 			}
 			if item.Replay != nil {
 				return nil, order.Replay(item.Replay)
+			}
+			if item.Amount {
+				var answer struct{ Amount int }
+				err := flow.Wait(item.Name, timeout, &answer)
+				return answer.Amount, err
 			}
 			if item.Wait {
 				return treaty.WaitWithUndo(flow, item.Name, timeout, undo)

@@ -200,6 +200,14 @@ func (r *run) step(ctx context.Context, s step) error {
 		return r.client.CompleteStep(ctx, waiting, s.Data)
 	case "refuse":
 		return r.client.RefuseStep(ctx, waiting, "Declined", "no thanks")
+	case "on_commit":
+		switch s.Name {
+		case "start":
+			return r.client.StartSagaOnCommit(ctx, treaty.Saga{Definition: s.Definition, Input: s.Input, BusinessKey: s.BusinessKey})
+		case "complete":
+			return r.client.CompleteStepOnCommit(ctx, waiting, s.Data)
+		}
+		return r.client.RefuseStepOnCommit(ctx, waiting, "Declined", "no thanks")
 	case "cancel":
 		return r.client.CancelMessage(ctx, s.XID, treaty.CancelOptions{Remaining: s.Remaining})
 	case "send":

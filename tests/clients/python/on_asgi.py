@@ -175,6 +175,8 @@ class Service(steps.Service):
                     )
                 case "complete" | "refuse" | "cancel":
                     await order_saga.answer_or_cancel(client, step)
+                case "on_commit":
+                    await order_saga.on_commit(client, step)
                 case "send":
                     await client.send(**step["delivery"])
                 case "message":

@@ -45,7 +45,7 @@ def label(item: Json) -> str:
 
 
 def blocking(execute: Callable[[Any, str], object]) -> treaty.SagaFunction:
-    @treaty.saga(version=2, strict=True)
+    @treaty.saga(version=2)
     def order(saga: treaty.SagaRun, cart: Json) -> object:
         def work(name: str) -> Work:
             def run(db: Any, step: treaty.Step) -> Json:
@@ -65,6 +65,8 @@ def blocking(execute: Callable[[Any, str], object]) -> treaty.SagaFunction:
                 if "replay" in item:
                     order.replay(item["replay"])
                     return None
+                if "amount" in item:
+                    return saga.wait(item["name"], **given)["amount"] + 0
                 return (
                     saga.wait(item["name"], **given)
                     if "wait" in item
@@ -95,7 +97,7 @@ def blocking(execute: Callable[[Any, str], object]) -> treaty.SagaFunction:
 
 
 def asynchronous(execute: Callable[[Any, str], Awaitable[object]]) -> treaty.SagaFunction:
-    @treaty.saga(version=2, strict=True)
+    @treaty.saga(version=2)
     async def order(saga: treaty.AsyncSagaRun, cart: Json) -> object:
         def work(name: str) -> Work:
             async def run(db: Any, step: treaty.Step) -> Json:
@@ -122,6 +124,9 @@ def asynchronous(execute: Callable[[Any, str], Awaitable[object]]) -> treaty.Sag
                     return await asyncio.wait_for(begin(item["race"]), 0.2)
                 except TimeoutError:
                     return await begin(item)
+            if "amount" in item:
+                answer: Any = await begin(item)
+                return answer["amount"] + 0
             if "together" in item:
                 return await asyncio.gather(*map(perform if item["name"] == "tasks" else begin, item["together"]))
             try:
@@ -157,3 +162,12 @@ def answer_or_cancel(client: Any, step: Json) -> Any:
     if step["do"] == "complete":
         return client.complete_step("confirmed", step["data"], **address)
     return client.refuse_step("confirmed", "Declined", reason="no thanks", **address)
+
+
+def on_commit(client: Any, step: Json) -> Any:
+    if step["name"] == "start":
+        return client.start_saga_on_commit(step["definition"], step["input"], business_key=step["business_key"])
+    address = {"xid": step.get("xid"), "business_key": step.get("business_key")}
+    if step["name"] == "complete":
+        return client.complete_step_on_commit("confirmed", step["data"], **address)
+    return client.refuse_step_on_commit("confirmed", "Declined", reason="no thanks", **address)

@@ -310,6 +310,8 @@ class Service:
                     )
                 case "complete" | "refuse" | "cancel":
                     order_saga.answer_or_cancel(client, step)
+                case "on_commit":
+                    order_saga.on_commit(client, step)
                 case "send":
                     client.send(**step["delivery"])
                 case "message":

@@ -10,6 +10,7 @@ interface Item {
 	timeout_ms?: number;
 	max_attempts?: number;
 	wait?: boolean;
+	amount?: boolean;
 	catch?: boolean;
 	together?: Item[];
 	replay?: object;
@@ -31,7 +32,7 @@ export function orderSaga<Connection>(
 	recordEffect: (connection: Connection, gid: string, op: string, note: string) => Promise<unknown>,
 ) {
 	const order: SagaFunction<Connection> = defineSaga<Connection, Cart>(
-		{ name: 'order', version: 2, strict: true },
+		{ name: 'order', version: 2 },
 		async (saga, cart) => {
 			const work =
 				(name: string) =>
@@ -62,6 +63,10 @@ export function orderSaga<Connection>(
 					if (item.pivot) return await saga.step(name, work(label), { pointOfNoReturn: true, maxAttempts });
 					if (item.together) return await Promise.all(item.together.map(perform));
 					if (item.replay) return await order.replay(item.replay);
+					if (item.amount) {
+						const { amount } = (await saga.wait(name, { timeoutMs: timeoutMs ?? 0 })) as { amount: number };
+						return Number(amount.toFixed());
+					}
 					if (item.wait) return await saga.wait(name, { timeoutMs: timeoutMs ?? 0, undo: kind.undo });
 					return await saga.step(name, work(label), { ...kind, argument, timeoutMs, maxAttempts });
 				} catch (error) {

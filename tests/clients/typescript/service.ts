@@ -223,6 +223,14 @@ async function runStep(treaty: Treaty, step: Step, results: unknown[]): Promise<
 			return treaty.completeStep(waiting, step.data);
 		case 'refuse':
 			return treaty.refuseStep(waiting, 'Declined', { reason: 'no thanks' });
+		case 'on_commit':
+			if (step.name === 'complete') return treaty.completeStepOnCommit(waiting, step.data);
+			if (step.name === 'refuse') return treaty.refuseStepOnCommit(waiting, 'Declined', { reason: 'no thanks' });
+			return treaty.startSagaOnCommit({
+				definition: step.definition,
+				input: step.input,
+				businessKey: step.business_key,
+			});
 		case 'cancel':
 			return treaty.cancelMessage(step.xid, { remaining: step.remaining });
 		case 'send':

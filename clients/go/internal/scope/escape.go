@@ -31,6 +31,11 @@ func (s *Scope) RefuseLocalWork(work string) error {
 
 // RefuseIndependentCall applies the rules for a call that takes effect whatever the outcome of the work around it.
 func (s *Scope) RefuseIndependentCall(call string) error {
+	return s.RefuseSagaCall(call, "")
+}
+
+// RefuseSagaCall is RefuseIndependentCall for a call that has a variant, onCommit, which waits for the commit.
+func (s *Scope) RefuseSagaCall(call, onCommit string) error {
 	var around, remedy string
 	switch {
 	case s.Kind == Block || s.insideBlock():
@@ -44,6 +49,9 @@ func (s *Scope) RefuseIndependentCall(call string) error {
 	}
 	if s.XID != "" {
 		call += " in " + s.XID
+		if onCommit != "" {
+			remedy = "call " + onCommit + ", or else " + remedy
+		}
 	}
 	return refuse(call, "it would take effect even if "+around+" rolls back, and again with each retry; "+remedy)
 }

@@ -65,6 +65,7 @@ __all__ = [
     "cancel_message",
     "commit",
     "complete_step",
+    "complete_step_on_commit",
     "configure",
     "current_xid",
     "is_conflict",
@@ -72,6 +73,7 @@ __all__ = [
     "outside",
     "publish",
     "refuse_step",
+    "refuse_step_on_commit",
     "retry",
     "rollback",
     "rollback_hung",
@@ -79,6 +81,7 @@ __all__ = [
     "saga_state",
     "send",
     "start_saga",
+    "start_saga_on_commit",
     "status",
     "tcc",
     "transaction",
@@ -101,9 +104,12 @@ rollback = _default.rollback
 status = _default.status
 tcc = _default.tcc
 start_saga = _default.start_saga
+start_saga_on_commit = _default.start_saga_on_commit
 saga_state = _default.saga_state
 complete_step = _default.complete_step
+complete_step_on_commit = _default.complete_step_on_commit
 refuse_step = _default.refuse_step
+refuse_step_on_commit = _default.refuse_step_on_commit
 cancel_message = _default.cancel_message
 publish = _default.publish
 send = _default.send

@@ -47,7 +47,7 @@ def check_beside_barrier(binding: Binding, subject: str) -> None:
         )
 
 
-def check_independent_call(subject: str) -> None:
+def check_independent_call(subject: str, on_commit: str | None = None) -> None:
     """For a request that takes effect whatever the outcome of the caller's transaction."""
     binding = current_binding()
     if binding.barrier:
@@ -60,6 +60,8 @@ def check_independent_call(subject: str) -> None:
             if binding.outcome
             else "use treaty.send() to a consumer that makes the call in treaty.outside()"
         ) + ", or treaty.outside() here if that is intended"
+        if on_commit:
+            remedy = f"call treaty.{on_commit}, or else {remedy}"
     else:
         return check_unjoined(binding, subject)
     why = f"it would take effect even if {around} rolls back, and again in each retry; {remedy}"

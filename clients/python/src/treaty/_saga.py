@@ -141,6 +141,16 @@ class _Pass:
     def changed(self, why: str) -> NoReturn:
         self.stop(Diagnosis(f"{why}; deploy code that can replay this run", code="CodeChanged"))
 
+    def blame(self, why: str) -> Diagnosis:
+        """Names the answer that the function has just received, if any. The coordinator lets it be corrected."""
+        last = self.entries[-1] if self.entries and self.position == len(self.entries) and not self.current else {}
+        if last.get("kind") not in ("wait", "undoable_wait") or "result" not in last:
+            return Diagnosis(why)
+        return Diagnosis(
+            f'the code cannot read the answer to step "{last["name"]}", so answer it again to correct it: {why}',
+            code="BadAnswer",
+        )
+
     def reach(self, plan: Json) -> Json | Response:
         """Returns the plan's entry. Past the last entry, the plan is the response."""
         kind, name = plan["kind"], plan["name"]
@@ -188,7 +198,7 @@ class _Pass:
                 f'step "{name}" repeats without an argument, so a replay in another order would take one step'
                 " for another; give each an argument"
             )
-            if self.function.strict:
+            if self.request.get("strict") if self.function.strict is None else self.function.strict:
                 self.stop(Diagnosis(warning, code="RepeatedStep"))
             if count == 2:
                 log.warning("saga %s: %s", self.row.gid, warning)
@@ -417,7 +427,7 @@ class _Pass:
                 cause = error if isinstance(error, Exception) else Error(repr(error))
                 if not self.barrier or is_diagnosis(cause):
                     self.stop(cause)
-                failure = Diagnosis(
+                failure = self.blame(
                     f"the saga's function failed with {type(error).__name__} outside its steps;"
                     " see the participant's log"
                 )
@@ -519,7 +529,7 @@ Code = Callable[[Any, Any], Any]
 class SagaFunction:
     """A function that @treaty.saga has decorated."""
 
-    def __init__(self, code: Code, name: str, version: int, strict: bool = False) -> None:
+    def __init__(self, code: Code, name: str, version: int, strict: bool | None = None) -> None:
         if version < 1:
             raise ValueError("a saga's version must be at least 1")
         self.code, self.name, self.version, self.strict = code, name, version, strict
@@ -597,14 +607,17 @@ class _SagaEndpoint[DB](Endpoint[DB]):
 @overload
 def saga(code: Code, /) -> SagaFunction: ...
 @overload
-def saga(*, name: str | None = None, version: int = 1, strict: bool = False) -> Callable[[Code], SagaFunction]: ...
 def saga(
-    code: Code | None = None, /, *, name: str | None = None, version: int = 1, strict: bool = False
+    *, name: str | None = None, version: int = 1, strict: bool | None = None
+) -> Callable[[Code], SagaFunction]: ...
+def saga(
+    code: Code | None = None, /, *, name: str | None = None, version: int = 1, strict: bool | None = None
 ) -> SagaFunction | Callable[[Code], SagaFunction]:
     """Makes `function(saga, input)` a saga. It is replayed from its start at every step, so
     the code between steps must be deterministic and free of effects.
 
-    A step's name that repeats without an argument is a warning, or with `strict` an error.
+    A step's name that repeats without an argument is an error. It is only a warning with `strict=False`,
+    and by default in a run whose definition treatyd 0.9.0 or older has stored.
     """
 
     def decorate(function: Code) -> SagaFunction:

@@ -14,7 +14,7 @@ from .models import Order, order_number
 from .views import failure, read_cart, services
 
 
-@treaty.saga(strict=True)
+@treaty.saga
 def checkout(saga: treaty.SagaRun, cart: dict[str, Any]) -> str:
     amount = remote_step(saga, "pick", settings.GOODS_URL, item=cart["item"], quantity=cart["quantity"])["amount"]
     remote_step(saga, "deduct", settings.USER_URL, user=cart["user"], amount=amount)

@@ -246,6 +246,15 @@ class Steps {
                     results.add(Map.of("xid", state.xid(), "status", state.status()));
                 }
                 case "publish" -> results.add(message(step).idempotencyKey(step.text("idempotency_key")).publish());
+                case "on_commit" -> {
+                    var waiting = treaty.step("confirmed").xid(step.text("xid")).businessKey(step.text("business_key"));
+                    switch (step.text("name")) {
+                        case "start" -> treaty.sagaOf(treaty.json().write(step.get("definition"))).input(step.get("input"))
+                                .businessKey(step.text("business_key")).startOnCommit();
+                        case "complete" -> waiting.completeOnCommit(step.get("data"));
+                        default -> waiting.reason("no thanks").refuseOnCommit("Declined");
+                    }
+                }
                 case "cancel" -> treaty.cancelMessage(step.text("xid"), step.flag("remaining"));
                 case "send" -> treaty.send(delivery(step.object("delivery")));
                 case "message" -> message(step).send(beans.getBean(Service.Barriers.class).byName().get(step.text("db")),

@@ -3,12 +3,13 @@ package treaty;
 import java.time.Duration;
 import java.util.LinkedHashMap;
 import java.util.Map;
+import treaty.internal.Context;
 import treaty.internal.Coordinator.Request;
 import treaty.internal.Json;
 
 /**
- * A saga to start, from {@link Treaty#saga} or {@link Treaty#sagaOf}. It is independent of the thread's transaction,
- * so it is refused inside one, except in {@link Treaty#outside}.
+ * A saga to start, from {@link Treaty#saga} or {@link Treaty#sagaOf}. Inside a transaction, use
+ * {@link #startOnCommit}. {@link #start} is independent of it, and so is refused, except in {@link Treaty#outside}.
  */
 public final class Saga {
     private final Treaty treaty;
@@ -71,11 +72,27 @@ public final class Saga {
      * @throws UnknownOutcomeException start it again with the same business key, or else the exception's key
      */
     public State start() {
-        treaty.checkIndependent("starting a saga");
+        treaty.checkIndependent(Context.current().scope().xid() == null ? "starting a saga"
+                : "starting a saga with start() in place of startOnCommit()");
         var request = new Request("saga start", "sagas", null, members).waiting(wait);
         if (idempotencyKey != null || !members.containsKey("business_key")) {
             request.key(idempotencyKey);
         }
         return State.of(treaty.coordinator().send(request));
+    }
+
+    /**
+     * Starts the saga if and only if the thread's transaction commits. Find the run by its business key.
+     *
+     * @throws RejectedException if the coordinator would refuse this start now
+     */
+    public void startOnCommit() {
+        if (wait != null || idempotencyKey != null) {
+            throw new IllegalStateException("a saga that starts with the commit has no waitFor and no idempotencyKey;"
+                    + " give it a businessKey");
+        }
+        var start = new LinkedHashMap<>(members);
+        start.remove("headers");
+        treaty.sendToSagas("start", start, headers);
     }
 }

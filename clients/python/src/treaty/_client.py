@@ -706,7 +706,7 @@ class AsyncClient:
         wait: float = 0,
     ) -> Saga:
         """Starts a deployed machine by its name, or a definition."""
-        check_independent_call("start_saga()")
+        check_independent_call("start_saga()", "start_saga_on_commit()")
         answer = await self._create(
             "the start of a saga",
             "sagas",
@@ -722,6 +722,31 @@ class AsyncClient:
             idempotency_key or (None if business_key else _new_key()),
         )
         return Saga(answer["xid"], answer["status"], answer["finished"], answer["existed"], answer["run"])
+
+    async def start_saga_on_commit(
+        self,
+        machine: str | Mapping[str, Any],
+        input: Mapping[str, Any] | None = None,
+        *,
+        version: str | None = None,
+        business_key: str | None = None,
+        headers: Mapping[str, str] | None = None,
+        deadline: float | None = None,
+    ) -> None:
+        """Starts a saga if and only if the current global transaction commits. Find the run by its business key.
+
+        Raises Rejected if the coordinator would refuse this start now.
+        """
+        _require_transaction("start_saga_on_commit")
+        start = {
+            "machine" if isinstance(machine, str) else "definition": machine,
+            "version": version,
+            "input": input,
+            "business_key": business_key,
+            "deadline_ms": _ms(deadline),
+            "application": self._coordinator.application,
+        }
+        await self.send(to="sagas:start", data=start, headers=dict(headers or {}))
 
     async def saga_state(self, xid: str) -> Saga:
         """The state of a saga, always with its `run` while the coordinator's archive has it."""
@@ -762,12 +787,56 @@ class AsyncClient:
         """
         await self._answer("refuse", xid, business_key, machine, {"step": step, "error": error, "reason": reason})
 
+    async def complete_step_on_commit(
+        self,
+        step: str,
+        result: Any = None,
+        *,
+        xid: str | None = None,
+        business_key: str | None = None,
+        machine: str | None = None,
+        reason: str | None = None,
+    ) -> None:
+        """Completes a saga's waiting step if and only if the current global transaction commits.
+
+        Raises Rejected if the saga would refuse this answer now.
+        """
+        answer = {"step": step, "result": result, "reason": reason}
+        await self._answer_on_commit("complete", xid, business_key, machine, answer)
+
+    async def refuse_step_on_commit(
+        self,
+        step: str,
+        error: str,
+        *,
+        xid: str | None = None,
+        business_key: str | None = None,
+        machine: str | None = None,
+        reason: str | None = None,
+    ) -> None:
+        """Refuses a saga's waiting step if and only if the current global transaction commits.
+
+        Raises Rejected if the saga would refuse this answer now.
+        """
+        answer = {"step": step, "error": error, "reason": reason}
+        await self._answer_on_commit("refuse", xid, business_key, machine, answer)
+
+    async def _answer_on_commit(
+        self, verb: str, xid: str | None, business_key: str | None, machine: str | None, answer: Mapping[str, Any]
+    ) -> None:
+        if (xid is None) == (business_key is None):
+            raise TypeError("identify the saga by either xid or business_key")
+        _require_transaction(verb + "_step_on_commit")
+        await self.send(
+            to="sagas:" + verb, data={**answer, "xid": xid, "business_key": business_key, "machine": machine}
+        )
+
     async def _answer(
         self, verb: str, xid: str | None, business_key: str | None, machine: str | None, body: Mapping[str, Any]
     ) -> None:
         if (xid is None) == (business_key is None):
             raise TypeError("identify the saga by either xid or business_key")
-        check_independent_call(verb + "_step()")
+        check_independent_call(verb + "_step()", verb + "_step_on_commit()")
         if xid is not None:
             await self._post("sagas", xid, verb, body)
         else:
@@ -916,9 +985,12 @@ class Client:
     status = _blocking(AsyncClient.status)
     tcc = _blocking(AsyncClient.tcc)
     start_saga = _blocking(AsyncClient.start_saga)
+    start_saga_on_commit = _blocking(AsyncClient.start_saga_on_commit)
     saga_state = _blocking(AsyncClient.saga_state)
     complete_step = _blocking(AsyncClient.complete_step)
+    complete_step_on_commit = _blocking(AsyncClient.complete_step_on_commit)
     refuse_step = _blocking(AsyncClient.refuse_step)
+    refuse_step_on_commit = _blocking(AsyncClient.refuse_step_on_commit)
     cancel_message = _blocking(AsyncClient.cancel_message)
     publish = _blocking(AsyncClient.publish)
     send = _blocking(AsyncClient.send)

@@ -260,6 +260,17 @@ public final class Treaty implements AutoCloseable {
         return new Saga(this, "definition", new Json.Raw(definition));
     }
 
+    /** Describes a saga's waiting step, to answer it with the thread's transaction. */
+    public WaitingStep step(String name) {
+        return new WaitingStep(this, name);
+    }
+
+    /** The application's JSON library has encoded only the user's values in data. */
+    void sendToSagas(String verb, Map<String, Object> data, Map<String, String> headers) {
+        register(requireTransaction(), Json.object("mode", "MSG", "to", "sagas:" + verb, "data", data, "headers", headers),
+                null);
+    }
+
     /** Returns the state of a saga, with its data. */
     public State sagaState(String xid) {
         return State.of(coordinator.send(new Request("status", "sagas/{xid}", xid, null).harmless()));

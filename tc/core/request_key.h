@@ -20,7 +20,7 @@
  * Pure.
  */
 
-#include "base/wire/resend_key.h"
+#include "base/resend_key.h"
 #include "tc/core/model.h"
 
 /* Whether a client made this key up, to send its request again. */

@@ -1,7 +1,7 @@
 #include "tc/door/http/routes.h"
 
+#include "base/resend_key.h"
 #include "base/wire/receipt.h"
-#include "base/wire/resend_key.h"
 #include "tc/door/http/authorize.h"
 #include "tc/door/http/body.h"
 #include "tc/door/http/content.h"

@@ -1,5 +1,5 @@
-#ifndef WIRE_RESEND_KEY_H
-#define WIRE_RESEND_KEY_H
+#ifndef BASE_RESEND_KEY_H
+#define BASE_RESEND_KEY_H
 
 /*
  * An Idempotency-Key with this prefix was made up by a client for its own resend, and not

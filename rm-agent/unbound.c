@@ -72,7 +72,7 @@ int unbound_check_independent(struct treaty *t, const char *what)
 		return OK;
 	(void)agent_fail(
 		E_STATE,
-		"refused: %s inside %s would take effect even after a rollback, and again in each attempt; use treaty_msg_send(), or treaty_outside() if you intend that",
+		"refused: %s inside %s would take effect even after a rollback, and again in each attempt; use treaty_msg_send() or a saga's call that ends in _on_commit, or treaty_outside() if you intend that",
 		what, tx->xid);
 	scope_note_drop(tx, 0, treaty_last_error());
 	return E_STATE;

@@ -8,6 +8,7 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include <cmocka.h>
 
@@ -97,10 +98,72 @@ static void test_an_acknowledged_answer_survives_a_kill(void **state)
 	treatyd_remove(&d);
 }
 
+/* A block that starts the saga `asked`, and completes its first step. */
+static int start_in_block(struct treaty *t, const char *result, bool commit)
+{
+	const struct treaty_saga_options o = { .size = sizeof o,
+					       .document = document,
+					       .business_key = "7",
+					       .input = "{\"sum\":30}",
+					       .headers =
+						       "{\"X-Shop\":\"a\"}" };
+	const struct treaty_saga_waiting first = { .size = sizeof first,
+						   .name = "first",
+						   .business_key = "7" };
+	struct treaty_tx *tx;
+
+	assert_int_equal(treaty_begin(t, "block", 0, &tx), TREATY_OK);
+	assert_int_equal(treaty_saga_start_on_commit(t, &o), TREATY_OK);
+	assert_int_equal(
+		treaty_saga_complete_on_commit(t, &first, result, NULL),
+		TREATY_OK);
+	return live_end(t, tx, commit);
+}
+
+static void test_a_saga_starts_and_is_answered_with_the_commit(void **state)
+{
+	const struct treaty_saga_options unknown = { .size = sizeof unknown,
+						     .machine = "nobody" };
+	char xid[TREATY_XID_MAX + 1], *shown;
+	const struct treaty_saga_waiting second = { .size = sizeof second,
+						    .name = "second",
+						    .xid = xid };
+	struct treatyd d = { 0 };
+	struct treaty_tx *tx;
+	struct treaty *t;
+
+	(void)state;
+	assert_true(treatyd_start(&d, NULL));
+	t = live_open(d.agents, "desk", 0);
+	assert_int_equal(start_in_block(t, "\"undone\"", false),
+			 TREATY_STATUS_ROLLBACKED);
+	assert_int_equal(treaty_saga_find(t, NULL, "7", xid),
+			 TREATY_E_NOTFOUND);
+	assert_int_equal(start_in_block(t, "\"kept\"", true),
+			 TREATY_STATUS_COMMITTED);
+	assert_int_equal(treaty_saga_find(t, NULL, "7", xid), TREATY_OK);
+	assert_int_equal(treaty_saga_show(t, xid, &shown), TREATY_OK);
+	assert_non_null(strstr(shown, "\"first\":\"kept\""));
+	treaty_saga_free(shown);
+
+	assert_int_equal(treaty_begin(t, "block", 0, &tx), TREATY_OK);
+	assert_int_equal(treaty_saga_start_on_commit(t, &unknown),
+			 TREATY_E_INVALID);
+	assert_non_null(strstr(treaty_last_error(), "no machine nobody"));
+	assert_int_equal(treaty_saga_refuse_on_commit(t, &second, "No", "why"),
+			 TREATY_OK);
+	assert_int_equal(live_end(t, tx, true), TREATY_STATUS_COMMITTED);
+	assert_int_equal(live_settled(t, xid), TREATY_STATUS_ROLLBACKED);
+	treaty_close(t);
+	treatyd_remove(&d);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_an_acknowledged_answer_survives_a_kill),
+		cmocka_unit_test(
+			test_a_saga_starts_and_is_answered_with_the_commit),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

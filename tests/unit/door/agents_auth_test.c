@@ -579,6 +579,12 @@ static void test_rules_about_resources_hold_for_every_request(void **state)
 	DENIED(.type = RQ_MACHINE_PUT, .text = BYTES("{}"));
 	DENIED(.type = RQ_MACHINE_DROP, .name = BYTES("m"));
 	DENIED(.type = RQ_SAGA_START, .text = BYTES("{}"));
+	ALLOWED(.type = RQ_REGISTER, .mode = MODE_MSG,
+		.resource = BYTES("sagas:start"),
+		.application_data = BYTES("{\"machine\":\"trip\"}"));
+	DENIED(.type = RQ_REGISTER, .mode = MODE_MSG,
+	       .resource = BYTES("sagas:start"),
+	       .application_data = BYTES("{\"definition\":{}}"));
 	ALLOWED(.type = RQ_SAGA_START, .name = BYTES("m"));
 	ALLOWED(.type = RQ_COMMIT, .xid = BYTES("h:1:1"));
 	ALLOWED(.type = RQ_STATUS, .xid = BYTES("h:1:1"));
@@ -640,6 +646,7 @@ static void test_another_ones_subscriber_is_left_alone(void **state)
 
 static void test_own_transactions_are_those_that_one_began(void **state)
 {
+	char answer[200];
 	struct fixture *f = *state;
 	const struct app_key_record key = limited(NULL, true);
 	struct request begin = { .type = RQ_BEGIN, .peer = 2 };
@@ -661,6 +668,12 @@ static void test_own_transactions_are_those_that_one_began(void **state)
 	DENIED(.type = RQ_ROLLBACK, .xid = theirs);
 	DENIED(.type = RQ_SAGA_MOVE, .xid = theirs);
 	DENIED(.type = RQ_SAGA_SHOW, .xid = theirs);
+	(void)snprintf(answer, sizeof answer,
+		       "{\"xid\":\"%.*s\",\"step\":\"a\"}", (int)theirs.len,
+		       (const char *)theirs.data);
+	DENIED(.type = RQ_REGISTER, .xid = mine, .mode = MODE_MSG,
+	       .resource = BYTES("sagas:complete"),
+	       .application_data = bytes_of(answer));
 	ALLOWED(.type = RQ_STATUS, .xid = theirs);
 	ALLOWED(.type = RQ_REGISTER, .xid = theirs);
 	DENIED(.type = RQ_REGISTER, .xid = theirs, .application = BYTES("pay"));

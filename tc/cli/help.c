@@ -15,8 +15,8 @@
 #define FILTER_HELP                                                                       \
 	"  --hung              only those that need attention\n"                          \
 	"  --needs-attention   same as --hung\n"                                          \
-	"  --late              only overdue ones: phase two has taken\n"                  \
-	"                      longer than late_after\n"                                  \
+	"  --late              only overdue ones: phase two, or a saga's\n"               \
+	"                      failing step, has outlasted late_after\n"                  \
 	"  --overdue           same as --late\n"                                          \
 	"  --attention         only those that are --hung or --late\n"                    \
 	"  --stopped           only paused ones\n"                                        \

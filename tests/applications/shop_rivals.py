@@ -30,19 +30,25 @@ HOP_HEADERS = {"connection", "content-length", "keep-alive", "transfer-encoding"
 
 
 class Gateway(Mock):
-    """Answers 200 by itself to the first internal call of each kind, and to a share of the others."""
+    """Answers 200 by itself to the first internal call of each kind, and to a share of the others.
+
+    It spares the coordinator's repeat of such a call, whose backoff would otherwise have no bound.
+    """
 
     def __init__(self, shop_ports: list[int]) -> None:
         super().__init__()
         self.shop_ports, self.wallet_port = itertools.cycle(shop_ports), urlsplit(os.environ["WALLET_URL"]).port
         self.faked: Counter[str] = Counter()
+        self.spared: set[str] = set()
         self.random = random.Random(1)
 
     def answer(self, request: Any, body: bytes) -> tuple[int, dict[str, str], bytes]:
         url = urlsplit(request.path)
         name = url.path.rpartition("/")[2]
         kind = parse_qs(url.query)["op"][0] if name == "card" else name
-        if url.path.startswith("/internal/") and (not self.faked[kind] or self.random.random() < FAKED_SHARE):
+        may_fake = url.path.startswith("/internal/") and request.path not in self.spared
+        if may_fake and (not self.faked[kind] or self.random.random() < FAKED_SHARE):
+            self.spared.add(request.path)
             self.faked[kind] += 1
             return 200, {"Content-Type": "text/html"}, b"<h1>We will be back soon</h1>"
         port = self.wallet_port if name in ("pay", "credit") else next(self.shop_ports)

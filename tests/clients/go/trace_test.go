@@ -23,6 +23,7 @@ func TestABeginJoinsTheCurrentTrace(t *testing.T) {
 		t.Fatal(err)
 	}
 	participant := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("TX-Receipt", "participant")
 		io.WriteString(w, "{}")
 		if r.URL.Path == "/traced" {
 			received <- r.Header.Get("Traceparent")

@@ -107,9 +107,9 @@ def _on_receipt(request: Any, **signal: Any) -> None:
 
 
 def _future_eta(task: Any) -> datetime | None:
-    if not task.request.eta:
+    if not (given := maybe_iso8601(task.request.eta)):
         return None
-    eta = maybe_make_aware(maybe_iso8601(task.request.eta), task.app.timezone)
+    eta = maybe_make_aware(given, task.app.timezone)
     return eta if eta > datetime.now(UTC) else None
 
 

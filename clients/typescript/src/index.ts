@@ -22,7 +22,7 @@ export { hookPostgres } from './hook-postgres.js';
 export { Once } from './once.js';
 export { checkBack, participant } from './participant.js';
 export type { Call, Handlers, Operation, ParticipantOptions } from './participant.js';
-export type { Provider, ProviderCall } from './provider.js';
+export type { Provider, ProviderCall } from './tcc/provider.js';
 export { publicMiddleware, xidFetch, xidHeaders, xidMiddleware } from './propagation.js';
 export { hookNest, withholdReceipt } from './receipts/frameworks.js';
 export { defineSaga } from './saga.js';

@@ -13,7 +13,7 @@ import {
 import { isConflict, RefusedError } from './errors.js';
 import { requireNode } from './hold.js';
 import { parseJson, stringifyJson } from './json.js';
-import { callProvider, idempotencyKey, type Provider } from './provider.js';
+import { callProvider, idempotencyKey, type Provider } from './tcc/provider.js';
 import { PARTICIPANT_RECEIPT, RECEIPT_HEADER, TIMEOUT_HEADER } from './receipts/wire.js';
 
 /** `action` is a saga's step or a message's delivery. */

@@ -23,9 +23,9 @@ from functools import cache
 from time import monotonic
 from typing import Any, Literal, NamedTuple, cast
 
+from ._calls.deadline import sever_connection
 from ._context import BarrierWork, current_binding, outside
 from ._coordinator import check_environment
-from ._deadline import sever_connection
 from ._direct.outside import own_sql
 from ._errors import Diagnosis, Error, Refused, Unknown, is_conflict, is_in_failed_transaction
 from ._io import as_async, run

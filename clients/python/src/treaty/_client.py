@@ -22,6 +22,7 @@ from typing import Any, Concatenate, TypedDict, Unpack
 from urllib.parse import quote, urlencode
 
 from ._barrier import AsyncBarrier, Barrier, BaseBarrier, Verdict, sender_row
+from ._calls.deadline import TIMEOUT_HEADER
 from ._calls.execution import open_key
 from ._calls.wire import PARTICIPANT, RECEIPT_HEADER, without_secrets
 from ._context import (
@@ -38,7 +39,6 @@ from ._context import (
 )
 from ._coordinator import Coordinator, Settings, in_test_mode
 from ._dependency import in_dependency
-from ._deadline import TIMEOUT_HEADER
 from ._errors import (
     Conflict,
     Error,

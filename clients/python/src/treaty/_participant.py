@@ -16,9 +16,9 @@ from typing import Any, NamedTuple, Protocol
 from urllib.parse import parse_qs
 
 from ._barrier import AsyncBarrier, BaseBarrier, InProgress, Row, Verdict, is_diagnosis, work_key
+from ._calls.deadline import deadline_of, severing
 from ._calls.wire import PARTICIPANT, RECEIPT_HEADER
 from ._context import Binding, use
-from ._deadline import deadline_of, severing
 from ._errors import Diagnosis, Error, Refused, is_conflict, refusal_name
 from ._io import AsyncIO, BlockingIO, encode, run
 

@@ -11,9 +11,9 @@ from sqlalchemy.engine.default import DefaultExecutionContext
 
 from . import _barrier, _raw, _session
 from ._sessions import attempt
+from ._calls.deadline import sever_connection
 from ._context import WRITE, current_binding, current_xid
 from ._coordinator import check_environment, in_test_mode
-from ._deadline import sever_connection
 from ._direct.links import query_of
 from ._direct.session import iterate
 from ._errors import Error

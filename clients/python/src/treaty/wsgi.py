@@ -23,12 +23,12 @@ from ._callee import (
     matches,
     refuse_success,
 )
+from ._calls.deadline import TIMEOUT_HEADER
 from ._calls.execution import end_execution, start_execution
 from ._calls.frameworks import EXECUTION, note_handled_exception, watch_flask
 from ._calls.wire import SAFE_METHODS
 from ._context import Binding, current_binding, incoming_xid, use
 from ._coordinator import check_environment
-from ._deadline import TIMEOUT_HEADER
 from ._errors import Error, InvalidXid
 from ._io import BlockingIO, run
 from ._once import BODY_MAX, FAILED, Once, OnceCall

@@ -1,8 +1,8 @@
 // A TCC participant's calls to an outside service, which run after the barrier's local transaction.
-import type { Barrier, BarrierKey } from './barrier.js';
-import { outside } from './context.js';
-import { RefusedError } from './errors.js';
-import { stringifyJson } from './json.js';
+import type { Barrier, BarrierKey } from '../barrier.js';
+import { outside } from '../context.js';
+import { RefusedError } from '../errors.js';
+import { stringifyJson } from '../json.js';
 
 export interface ProviderCall extends BarrierKey {
 	/** The same in all calls of a branch. Pass it as the payment's reference and idempotency key. */

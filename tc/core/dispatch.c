@@ -143,7 +143,7 @@ static int begin_gtx(struct gtx **out, struct core *c, const struct request *rq)
 		.call_timeout_ms = rq->call_timeout_ms,
 		.engine = rq->engine,
 		.way = GTX_BEGIN,
-		.generated_key = request_key_is_generated(rq),
+		.generated_key = request_key_is_transient(rq),
 	};
 	int rc = gtx_new(out, c, c->ids.next, &r);
 

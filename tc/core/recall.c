@@ -117,7 +117,7 @@ int recall_key(struct core *c, const struct request *rq, enum recall_slot slot,
 	uint64_t hash;
 
 	*out = saga_keys_find(&c->keys, name, key);
-	if (*out || !r->store_has_keys || request_key_is_generated(rq))
+	if (*out || !r->store_has_keys || request_key_is_transient(rq))
 		return OK;
 	hash = key_hash(name, key);
 	if (r->answer && r->question.keys[slot] == hash) {

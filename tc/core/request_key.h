@@ -20,13 +20,21 @@
  * Pure.
  */
 
-#include "base/resend_key.h"
 #include "tc/core/model.h"
 
-/* Whether a client made this key up, to send its request again. */
+/* Whether a client made this key up, to send its request again (docs/reference/http-api.md). */
 static inline bool request_key_is_for_resend(struct bytes key)
 {
-	return bytes_has_prefix(key, BYTES(RESEND_KEY_PREFIX));
+	return bytes_has_prefix(key, BYTES("tx-resend."));
+}
+
+/* Whether a BEGIN's key ends with its tombstone. A package shows the resend key of a message
+ * in its errors, but never that of a transaction. */
+static inline bool request_key_is_transient(const struct request *rq)
+{
+	return request_key_is_generated(rq) ||
+	       (rq->type == RQ_BEGIN && rq->kind == KIND_PLAIN &&
+		request_key_is_for_resend(rq->business_key));
 }
 
 /* What this BEGIN or SAGA_START was given before, or NULL. E_NOMEM; E_AGAIN of

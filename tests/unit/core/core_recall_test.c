@@ -106,6 +106,15 @@ static int begin_beside(uint64_t count, uint64_t oldest_ms)
 	return send_request(keyed(key))->err;
 }
 
+static struct request keyed_message(const char *key)
+{
+	struct request begin = keyed(key);
+
+	begin.kind = KIND_MESSAGE;
+	begin.name = BYTES("mail");
+	return begin;
+}
+
 static uint64_t newest_key_ms(void)
 {
 	struct tombstone_record r;
@@ -145,13 +154,21 @@ static void test_only_chosen_keys_count_towards_keys_max(void **state)
 			key[11] = (char)('a' + i);
 			desk_store(d);
 			n_keys = d->n_keys;
-			(void)commit_new(keyed(key));
+			(void)commit_new(keyed_message(key));
 		}
 		desk_store(d);
 		assert_int_equal(d->n_keys - n_keys, count == 4);
 		assert_int_equal(begin_beside(10, chosen_ms),
 				 count == 4 ? OK : E_LIMIT);
 	}
+
+	/* That of a transaction never gets one. */
+	core_note_key_table(d->core, (struct key_table_state){ 0, 10, 0 });
+	n_keys = d->n_keys;
+	for (char key[] = "tx-resend.a"; key[10] <= 'a' + 2 * KEPT; key[10]++)
+		(void)commit_new(keyed(key));
+	desk_store(d);
+	assert_int_equal(d->n_keys, n_keys);
 }
 
 static void test_the_archive_answers_as_the_tombstone_did(void **state)

@@ -1,6 +1,5 @@
 #include "tc/door/http/routes.h"
 
-#include "base/resend_key.h"
 #include "base/wire/receipt.h"
 #include "tc/door/http/authorize.h"
 #include "tc/door/http/body.h"
@@ -53,8 +52,8 @@ static bool has_form(struct bytes key, const char *form)
 	return true;
 }
 
-/* A package makes up a key for each begin, and shows it to nobody. Those of version 0.9.0 have
- * no prefix, and would fill the key table within hours. */
+/* A package makes up a key for each begin. Those of version 0.9.0 lack the prefix of a resend
+ * key, and would fill the key table within hours. */
 static bool is_made_up(const struct http_call *call)
 {
 	static const struct {
@@ -72,8 +71,7 @@ static bool is_made_up(const struct http_call *call)
 				bytes_of(packages[i].agent)) &&
 		    has_form(call->idempotency_key, packages[i].form))
 			return true;
-	return bytes_has_prefix(call->idempotency_key,
-				BYTES(RESEND_KEY_PREFIX));
+	return false;
 }
 
 enum http_verdict http_begin(const struct http_api *api, struct http_call *call,

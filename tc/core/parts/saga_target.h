@@ -16,7 +16,7 @@
 
 #include "base/arena.h"
 #include "base/buf.h"
-#include "tc/core/core_request.h"
+#include "tc/core/core.h"
 
 #define SAGA_TARGET_START    "sagas:start"
 #define SAGA_TARGET_COMPLETE "sagas:complete"

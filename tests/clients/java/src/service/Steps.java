@@ -249,8 +249,8 @@ class Steps {
                 case "on_commit" -> {
                     var waiting = treaty.step("confirmed").xid(step.text("xid")).businessKey(step.text("business_key"));
                     switch (step.text("name")) {
-                        case "start" -> treaty.sagaOf(treaty.json().write(step.get("definition"))).input(step.get("input"))
-                                .businessKey(step.text("business_key")).startOnCommit();
+                        case "start" -> treaty.sagaOf(treaty.json().write(step.get("definition")))
+                                .input(step.get("input")).businessKey(step.text("business_key")).startOnCommit();
                         case "complete" -> waiting.completeOnCommit(step.get("data"));
                         default -> waiting.reason("no thanks").refuseOnCommit("Declined");
                     }

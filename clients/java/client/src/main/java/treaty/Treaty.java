@@ -261,14 +261,14 @@ public final class Treaty implements AutoCloseable {
     }
 
     /** Describes a saga's waiting step, to answer it with the thread's transaction. */
-    public WaitingStep step(String name) {
-        return new WaitingStep(this, name);
+    public Saga.WaitingStep step(String name) {
+        return new Saga.WaitingStep(this, name);
     }
 
     /** The application's JSON library has encoded only the user's values in data. */
     void sendToSagas(String verb, Map<String, Object> data, Map<String, String> headers) {
-        register(requireTransaction(), Json.object("mode", "MSG", "to", "sagas:" + verb, "data", data, "headers", headers),
-                null);
+        var delivery = Json.object("mode", "MSG", "to", "sagas:" + verb, "data", data, "headers", headers);
+        register(requireTransaction(), delivery, null);
     }
 
     /** Returns the state of a saga, with its data. */

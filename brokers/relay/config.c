@@ -58,7 +58,7 @@ static int set_defaults(struct state *st, void *config,
 	for (size_t i = 0; i < n && rc == OK; i++) {
 		const struct relay_setting *r = &all[i];
 
-		if (!r->scheme || strcmp(r->scheme, scheme) == 0)
+		if (relay_setting_applies(r, scheme))
 			rc = setting_parse(config, &st->c->arena, &r->s,
 					   r->value ? r->value : "", st->why);
 	}
@@ -173,7 +173,7 @@ static int apply_setting(struct state *st, const char *name, const char *value)
 
 	if (!r && st->cluster && strchr(name, '.') && !st->goes_on)
 		return add_property(st, name, value);
-	if (!r || (r->scheme && strcmp(r->scheme, scheme) != 0))
+	if (!r || !relay_setting_applies(r, scheme))
 		return config_error(
 			st,
 			"unknown setting %s %s%s; see treaty-relay --print-config",

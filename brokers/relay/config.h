@@ -24,6 +24,10 @@
 /* librdkafka's default. Another one would move the keys of running installations. */
 #define KAFKA_PARTITIONER "consistent_random"
 
+/* The second remedy in each error about a broker that does not persist events. */
+#define RELAY_ACCEPT_LOSS                                                      \
+	"or accept that loss with weak_durability = yes in this section of the relay"
+
 struct broker_kind;
 struct treaty_options;
 
@@ -51,7 +55,7 @@ struct cluster_config {
 	uint64_t dedup_keep_ms;   /* redis */
 	uint64_t database;        /* redis */
 	uint64_t wait_replicas;   /* redis */
-	bool weak_durability;     /* redis */
+	bool weak_durability;     /* redis, nats */
 	const char *barrier_tags; /* redis; NULL for other brokers */
 	struct property *properties;
 	size_t n_properties;

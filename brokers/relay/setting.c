@@ -81,10 +81,10 @@ const struct relay_setting cluster_settings[] = {
 	{ "0", "redis",
 	  { "wait_replicas", NULL, SET_NUMBER, CLUSTER(wait_replicas), 0, 64, false,
 	  "How many Redis replicas must acknowledge a write (WAIT) before it counts." } },
-	{ "no", "redis",
+	{ "no", "redis nats",
 	  { "weak_durability", NULL, SET_YES_NO, CLUSTER(weak_durability), 0, 1, false,
-	  "Accept a Redis without appendonly, whose crash loses delivered events. Otherwise\n"
-	  "its events are held." } },
+	  "Accept a Redis without appendonly, or a JetStream stream in memory, whose crash\n"
+	  "loses delivered events. Otherwise its events are held." } },
 	{ "", "redis",
 	  { "barrier_tags", NULL, SET_WORDS, CLUSTER(barrier_tags), 0, 0, false,
 	  "The hash tags, separated by spaces, of barriers in this Redis. The relay answers\n"
@@ -103,13 +103,19 @@ const struct relay_setting *relay_setting_find(const struct relay_setting *all,
 	return NULL;
 }
 
+/* No scheme is a part of another. */
+bool relay_setting_applies(const struct relay_setting *s, const char *scheme)
+{
+	return !s->schemes || strstr(s->schemes, scheme);
+}
+
 static void print_all(struct buf *out, const struct relay_setting *all,
 		      size_t n, const char *scheme, const char *mark)
 {
 	for (size_t i = 0; i < n; i++) {
 		const struct relay_setting *s = &all[i];
 
-		if (s->scheme && scheme && strcmp(s->scheme, scheme) != 0)
+		if (scheme && !relay_setting_applies(s, scheme))
 			continue;
 		buf_put_char(out, '\n');
 		setting_print_help(out, &s->s);
@@ -141,8 +147,8 @@ void relay_settings_print(struct buf *out)
 		"# key where Java's producer and Kafka Streams put it; the default, consistent_random,\n"
 		"# is librdkafka's.\n"
 		"#\n# partitioner = murmur2_random\n# security.protocol = SASL_SSL\n# sasl.mechanism = SCRAM-SHA-512\n"
-		"\n# [nats://hub] takes the same settings. With tls://host:port, or any of tls.ca_file,\n"
-		"# tls.cert_file and tls.key_file, TLS is mandatory.\n"
+		"\n# [nats://hub] takes the same settings, and weak_durability. With tls://host:port,\n"
+		"# or any of tls.ca_file, tls.cert_file and tls.key_file, TLS is mandatory.\n"
 		"\n# [amqp://shop] takes the same settings, and:\n"
 		"#\n# vhost = /\n#\n"
 		"# With tls.ca_file, or tls.verify = none, TLS is mandatory.\n"

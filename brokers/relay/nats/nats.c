@@ -5,6 +5,7 @@
 #include "brokers/relay/config.h"
 #include "brokers/relay/nats/nats_message.h"
 #include "brokers/relay/nats/nats_options.h"
+#include "brokers/relay/nats/nats_storage.h"
 #include "brokers/relay/worker.h"
 
 #include <inttypes.h>
@@ -31,6 +32,14 @@
 
 #define CONNECT_MS  3000
 #define REST_MS_MAX 60000
+#define FILE_RECHECK_MS                                                        \
+	10000 /* a stream can be deleted, and made anew in memory */
+#define HELD_RECHECK_MS 1000
+
+struct subject {
+	enum nats_storage storage; /* when last seen */
+	uint64_t recheck_ms;
+};
 
 struct broker {
 	const struct cluster_config *c;
@@ -50,6 +59,9 @@ struct broker {
 	uint64_t number; /* of the last one that was sent */
 	struct backoff backoff;
 	char error[256]; /* why it is not connected */
+	uint64_t
+		pause_until_ms; /* of storage requests, after an unanswered one */
+	struct subject subjects[]; /* as c->topics */
 };
 
 /* ---- answers ---- */
@@ -193,6 +205,8 @@ static void connect_now(struct broker *b)
 	}
 	backoff_reset(&b->backoff);
 	b->error[0] = '\0';
+	for (size_t i = 0; i < b->c->n_topics; i++)
+		b->subjects[i].recheck_ms = 0;
 	LOG_INFO("connected to the broker", LOG_S("cluster", b->c->name),
 		 LOG_S("address", b->c->address));
 }
@@ -213,14 +227,52 @@ static natsStatus publish(struct broker *b, const struct inflight *p)
 	return s;
 }
 
+/* Why the subject's events must not be published, or NULL. A failed request leaves the last
+ * verdict, because streams go on working while a cluster elects the leader of its API. */
+static const char *why_held(struct broker *b, const char *topic)
+{
+	const uint64_t now = clock_ms(), half_ms = b->c->timeout_ms / 2;
+	struct subject *s;
+	size_t i = 0;
+
+	if (b->c->weak_durability)
+		return NULL;
+	while (i < b->c->n_topics && strcmp(b->c->topics[i], topic) != 0)
+		i++;
+	REQUIRE(i < b->c->n_topics);
+	s = &b->subjects[i];
+	if (now >= s->recheck_ms && now >= b->pause_until_ms) {
+		const enum nats_storage found = nats_storage_find(
+			b->nats, topic,
+			half_ms < CONNECT_MS ? half_ms : CONNECT_MS);
+
+		if (found == NATS_STORAGE_UNKNOWN)
+			b->pause_until_ms = clock_ms() + HELD_RECHECK_MS;
+		else
+			s->storage = found;
+		s->recheck_ms = clock_ms() + (s->storage == NATS_STORAGE_FILE
+						      ? FILE_RECHECK_MS
+						      : HELD_RECHECK_MS);
+	}
+	return nats_storage_problem(s->storage);
+}
+
 /* From now on it can be answered. */
 static struct inflight *next_to_send(struct broker *b)
 {
 	struct inflight *p;
 
-	do
-		p = inflight_first(&b->waiting);
-	while (p && inflight_end_if_stale(p));
+	while ((p = inflight_first(&b->waiting))) {
+		/* It may block, so it comes before the check of the age. */
+		const char *held = why_held(b, p->target->topic);
+
+		if (held) {
+			list_remove(&p->link);
+			inflight_end(p, TREATY_MSG_RETRY, held);
+		} else if (!inflight_end_if_stale(p)) {
+			break;
+		}
+	}
 	if (!p)
 		return NULL;
 	list_remove(&p->link);
@@ -365,7 +417,8 @@ static void nats_free(struct broker *b)
 static int nats_open(struct broker **out, const struct cluster_config *c,
 		     struct buf *why)
 {
-	struct broker *b = mem_alloc(&mem_heap, sizeof *b);
+	struct broker *b = mem_alloc(
+		&mem_heap, sizeof *b + c->n_topics * sizeof *b->subjects);
 	int line, rc = E_NOMEM;
 
 	if (!b)

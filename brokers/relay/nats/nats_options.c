@@ -1,9 +1,9 @@
 #include "brokers/relay/nats/nats_options.h"
 
-#include "base/json.h"
 #include "base/sidecar/address.h"
 #include "base/sidecar/secret.h"
 #include "brokers/relay/config.h"
+#include "brokers/relay/nats/nats_storage.h"
 
 #include <stdio.h>
 
@@ -209,36 +209,23 @@ void nats_lint(const struct cluster_config *c, struct findings *f)
 			c->password_file);
 }
 
-static int probe_subject(natsConnection *nats, const char *subject,
-			 struct buf *why)
+static int probe_subject(natsConnection *nats, const struct cluster_config *c,
+			 const char *subject, struct buf *why)
 {
-	natsMsg *answer = NULL;
-	struct buf request;
-	struct json j;
-	natsStatus s;
-	int rc = E_NOTFOUND;
+	const enum nats_storage storage =
+		nats_storage_find(nats, subject, CONNECT_MS);
 
-	buf_init(&request, &mem_heap);
-	json_init(&j, &request);
-	json_object(&j, NULL);
-	json_text(&j, "subject", bytes_of(subject));
-	json_end(&j);
-	s = natsConnection_RequestString(&answer, nats, "$JS.API.STREAM.NAMES",
-					 buf_text(&request), CONNECT_MS);
-	/* A user who may only publish gets no answer. */
-	if (s == NATS_TIMEOUT)
-		rc = E_DENIED;
-	else if (s != NATS_OK)
-		buf_printf(why, "JetStream does not answer (%s); enable it",
-			   natsStatus_GetText(s));
-	else if (strstr(natsMsg_GetData(answer), "\"streams\":[\""))
-		rc = OK;
-	else
+	if (storage == NATS_STORAGE_NO_JETSTREAM)
+		buf_put_text(why, "JetStream does not answer; enable it");
+	else if (storage == NATS_STORAGE_NO_STREAM)
 		buf_printf(why, "no JetStream stream has the subject %s",
 			   subject);
-	natsMsg_Destroy(answer);
-	buf_fini(&request);
-	return rc;
+	else if (storage != NATS_STORAGE_FILE && !c->weak_durability)
+		buf_printf(why, "events for %s would be held: %s", subject,
+			   nats_storage_problem(storage));
+	else /* Each further subject would wait for its timeout too. */
+		return storage == NATS_STORAGE_UNKNOWN ? E_DENIED : OK;
+	return E_NOTFOUND;
 }
 
 int nats_probe(const struct cluster_config *c, struct buf *why)
@@ -255,7 +242,7 @@ int nats_probe(const struct cluster_config *c, struct buf *why)
 					     natsConnection_Connect(&nats, o)))
 		rc = E_IO;
 	for (size_t i = 0; i < c->n_topics && rc == OK; i++)
-		rc = probe_subject(nats, c->topics[i], why);
+		rc = probe_subject(nats, c, c->topics[i], why);
 	natsConnection_Destroy(nats);
 	natsOptions_Destroy(o);
 	return rc == E_DENIED ? OK : rc;

@@ -4,16 +4,13 @@
 /* A [redis://…] section as the options of a Redis client, with its passwords. */
 
 #include "brokers/redis/options.h"
-
-struct cluster_config;
+#include "brokers/relay/config.h"
 
 /* Why events are held, unless the section has weak_durability. They go into Lua strings. */
-#define REDIS_ACCEPT_LOSS                                                      \
-	"or accept that loss with weak_durability = yes in this section of the relay"
 #define REDIS_NO_AOF                                                           \
-	"a crash of Redis would lose events; set appendonly yes in Redis, " REDIS_ACCEPT_LOSS
+	"a crash of Redis would lose events; set appendonly yes in Redis, " RELAY_ACCEPT_LOSS
 #define REDIS_HIDDEN_AOF                                                       \
-	"Redis does not tell whether a crash would lose events; allow the command INFO, " REDIS_ACCEPT_LOSS
+	"Redis does not tell whether a crash would lose events; allow the command INFO, " RELAY_ACCEPT_LOSS
 
 struct redis_settings {
 	struct redis_options options;

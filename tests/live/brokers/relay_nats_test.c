@@ -83,7 +83,8 @@ static void disconnect_client(struct world *w)
 	natsConnection_Destroy(w->nats);
 }
 
-static void make_stream(struct world *w, const char *name, const char *subject)
+static void make_stream(struct world *w, const char *name, const char *subject,
+			jsStorageType storage)
 {
 	const char *subjects[] = { subject };
 	jsStreamConfig c;
@@ -92,6 +93,7 @@ static void make_stream(struct world *w, const char *name, const char *subject)
 	c.Name = name;
 	c.Subjects = subjects;
 	c.SubjectsLen = 1;
+	c.Storage = storage;
 	assert_int_equal(js_AddStream(NULL, w->js, &c, NULL, NULL), NATS_OK);
 }
 
@@ -119,7 +121,7 @@ static int up(void **state)
 	write_file(w->password, "secret\n");
 	nats_start(&w->server, w->config, w->port);
 	connect_client(w);
-	make_stream(w, "ORDERS", "orders.>");
+	make_stream(w, "ORDERS", "orders.>", js_FileStorage);
 	w->relay.to = "nats://hub/orders.created";
 	relay_world_up(&w->relay, section(w, "orders.created"));
 	*state = w;
@@ -191,10 +193,50 @@ static void test_a_subject_without_a_stream_waits_for_one(void **state)
 	relay_world_send(&w->relay, "nats://hub/bills.paid", xid);
 	assert_true(relay_world_tells(&w->relay, xid,
 				      "no JetStream stream has this subject"));
-	make_stream(w, "BILLS", "bills.*");
+	make_stream(w, "BILLS", "bills.*", js_FileStorage);
 	assert_int_equal(live_settled(w->relay.t, xid),
 			 TREATY_STATUS_COMMITTED);
 	assert_int_equal(length(w, "BILLS"), 1);
+}
+
+static void test_events_for_a_stream_in_memory_are_held(void **state)
+{
+	static const char remedies[] =
+		"file storage, or accept that loss with weak_durability = yes";
+	static const char strict[] = "orders.created clicks.seen views.seen";
+	static const char weak[] =
+		"orders.created views.seen\nweak_durability = yes";
+	char click[TREATY_XID_MAX + 1], view[TREATY_XID_MAX + 1],
+		order[TREATY_XID_MAX + 1];
+	struct world *w = *state;
+
+	make_stream(w, "CLICKS", "clicks.*", js_MemoryStorage);
+	make_stream(w, "VIEWS", "views.*", js_MemoryStorage);
+	assert_true(relay_world_check_says(&w->relay, section(w, strict),
+					   remedies));
+	assert_true(
+		relay_world_check_says(&w->relay, section(w, weak), "is good"));
+	relay_world_reload(&w->relay, section(w, strict), "was read again");
+	relay_world_send(&w->relay, "nats://hub/clicks.seen", click);
+	relay_world_send(&w->relay, "nats://hub/views.seen", view);
+	assert_true(relay_world_tells(&w->relay, click, remedies));
+	assert_true(relay_world_tells(&w->relay, view, remedies));
+	relay_world_send(&w->relay, w->relay.to, order);
+	assert_int_equal(live_settled(w->relay.t, order),
+			 TREATY_STATUS_COMMITTED);
+	assert_int_equal(length(w, "CLICKS"), 0);
+
+	assert_int_equal(js_DeleteStream(w->js, "CLICKS", NULL, NULL), NATS_OK);
+	make_stream(w, "CLICKS", "clicks.*", js_FileStorage);
+	assert_int_equal(live_settled(w->relay.t, click),
+			 TREATY_STATUS_COMMITTED);
+	assert_int_equal(length(w, "CLICKS"), 1);
+	assert_int_equal(length(w, "VIEWS"), 0);
+
+	relay_world_reload(&w->relay, section(w, weak), "was read again");
+	assert_int_equal(live_settled(w->relay.t, view),
+			 TREATY_STATUS_COMMITTED);
+	assert_int_equal(length(w, "VIEWS"), 1);
 }
 
 static void test_a_wrong_password_is_told_and_can_be_mended(void **state)
@@ -273,6 +315,41 @@ static void restart(struct world *w, const char *more)
 	configure(w, more);
 	proc_kill(&w->server);
 	nats_start(&w->server, w->config, w->port);
+}
+
+/* The test's own client cannot read a stream meanwhile. */
+static void restart_with_rights(struct world *w, const char *subjects)
+{
+	char more[200];
+
+	live_print(
+		more, sizeof more,
+		"authorization { users: [{ user: shop, password: secret, permissions: { publish: [%s] } }] }",
+		subjects);
+	write_file(
+		w->config,
+		"listen: 127.0.0.1:%d\njetstream { store_dir: \"%s/jetstream\" }\n%s\n",
+		w->port, servers.dir, more);
+	proc_kill(&w->server);
+	nats_start(&w->server, w->config, w->port);
+}
+
+static void test_events_are_held_until_the_user_may_see_the_storage(
+	void **state)
+{
+	char xid[TREATY_XID_MAX + 1];
+	struct world *w = *state;
+
+	restart_with_rights(w, "\"orders.hidden\"");
+	relay_world_reload(&w->relay, section(w, "orders.hidden\ntimeout = 2s"),
+			   "was read again");
+	relay_world_send(&w->relay, "nats://hub/orders.hidden", xid);
+	assert_true(relay_world_tells(
+		&w->relay, xid,
+		"allow publishing to $JS.API.STREAM.LIST, or accept that loss with weak_durability = yes"));
+	restart_with_rights(w, "\"orders.hidden\", \"$JS.API.STREAM.LIST\"");
+	assert_int_equal(live_settled(w->relay.t, xid),
+			 TREATY_STATUS_COMMITTED);
 }
 
 /* The server's own limit, which it meets before the disk's. */
@@ -398,8 +475,11 @@ int main(void)
 		cmocka_unit_test(test_what_is_too_large_is_a_dead_letter),
 		cmocka_unit_test(test_bytes_arrive_and_a_tombstone_is_refused),
 		cmocka_unit_test(test_check_config_asks_the_broker),
+		cmocka_unit_test(test_events_for_a_stream_in_memory_are_held),
 		cmocka_unit_test(test_a_frozen_broker_gets_it_once),
 		cmocka_unit_test(test_a_full_disk_is_waited_for),
+		cmocka_unit_test(
+			test_events_are_held_until_the_user_may_see_the_storage),
 		cmocka_unit_test(test_tls_needs_the_certificate_of_that_name),
 	};
 

@@ -12,10 +12,13 @@
 struct hub {
 	int listener, peer; /* sockets */
 	pthread_t thread;
-	char address[40], sid[24];
-	atomic_bool deaf;   /* allows nobody to hear answers */
-	atomic_int stored;  /* in "orders" and "cut" */
-	atomic_int dropped; /* as they were there before */
+	char address[40];
+	char sid[24],
+		request_sid
+			[24]; /* of acknowledgements, and of the API's answers */
+	atomic_bool deaf;     /* allows nobody to hear answers */
+	atomic_int stored;    /* in "orders" and "cut" */
+	atomic_int dropped;   /* as they were there before */
 	char last_id[100], headers[1000], payload[1000];
 	char connect[1000]; /* what the relay said of itself */
 };
@@ -86,21 +89,29 @@ static bool published(struct hub *h, const char *subject, const char *reply)
 
 static bool hear(struct hub *h, FILE *in)
 {
+	static const char streams[] =
+		"{\"streams\":[{\"config\":{\"storage\":\"file\"}}]}";
 	char line[1000], subject[200], reply[200];
 	size_t headers, total;
 
 	if (!fgets(line, sizeof line, in))
 		return false;
-	if (strncmp(line, "CONNECT", 7) == 0)
+	if (strncmp(line, "CONNECT", 7) == 0) {
 		memcpy(h->connect, line, sizeof line);
+		h->sid[0] = '\0';
+	}
 	if (strncmp(line, "PING", 4) == 0)
 		(void)dprintf(h->peer, "PONG\r\n");
-	if (sscanf(line, "SUB %199s %23s", subject, h->sid) == 2 &&
+	if (sscanf(line, "SUB %199s %23s", subject,
+		   h->sid[0] ? h->request_sid : h->sid) == 2 &&
 	    atomic_load(&h->deaf))
 		(void)dprintf(
 			h->peer,
 			"-ERR 'Permissions Violation for Subscription to \"%s\"'\r\n",
 			subject);
+	if (sscanf(line, "PUB $JS.API.STREAM.LIST %199s", reply) == 1)
+		(void)dprintf(h->peer, "MSG %s %s %zu\r\n%s\r\n", reply,
+			      h->request_sid, strlen(streams), streams);
 	if (sscanf(line, "HPUB %199s %199s %zu %zu", subject, reply, &headers,
 		   &total) != 4)
 		return true;

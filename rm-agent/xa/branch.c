@@ -7,6 +7,7 @@
 
 #include <fcntl.h>
 #include <libpq-fe.h>
+#include <stdio.h>
 
 /*
  * Phase one of a branch: start, end, rollback. Registered before its first
@@ -146,6 +147,16 @@ static int admit_server(struct treaty_xa *xa)
 	return rc;
 }
 
+/* MySQL has no transaction id. Its field tells a stand-in the thread that the gid lacks. */
+static void put_branch_data(struct buf *out, const struct treaty_xa *xa,
+			    const char *xact)
+{
+	char thread[12];
+
+	(void)snprintf(thread, sizeof thread, "%u", (unsigned)xa->detaching);
+	xa_data_put(out, xa->session, xa->detaching ? thread : xact);
+}
+
 static int enlist(struct treaty_xa *xa, struct treaty_tx *tx, uint64_t *branch)
 {
 	struct agent_branch b = { .mode = MODE_XA,
@@ -159,7 +170,7 @@ static int enlist(struct treaty_xa *xa, struct treaty_tx *tx, uint64_t *branch)
 		b.participant = identity_stamp(xa->r->identity, xa->db, stamp);
 	buf_init(&data, &mem_heap);
 	buf_init(&sql, &mem_heap);
-	xa_data_put(&data, xa->session, "");
+	put_branch_data(&data, xa, "");
 	branch_sql_put_client(&sql, xa->db);
 	rc = buf_error(&data) != OK ? buf_error(&data) : buf_error(&sql);
 	b.sql = buf_bytes(&sql);
@@ -381,7 +392,7 @@ static int report(struct treaty_xa *xa, struct treaty_tx *tx, uint64_t began_us)
 	int rc;
 
 	buf_init(&data, &mem_heap);
-	xa_data_put(&data, xa->session, xa->mark.xact);
+	put_branch_data(&data, xa, xa->mark.xact);
 	if (began_us)
 		buf_printf(&data, "@%llu", (unsigned long long)began_us);
 	rc = buf_error(&data) == OK

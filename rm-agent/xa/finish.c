@@ -93,13 +93,23 @@ static enum branch_status judge(const struct finishing *f, struct db *db,
 
 /* ---- on a session of our own ---- */
 
+/* Any session can finish a detached branch, but a stand-in leaves it to a living program. */
+static uint64_t session_to_await(const struct finishing *f)
+{
+	if (!f->r->stands_in || xa_has_thread(f->gid) || !f->mark.xact[0])
+		return f->gid->session;
+	return f->gid->session >> 32 << 32 |
+	       (uint32_t)strtoull(f->mark.xact, NULL, 10);
+}
+
 static int wait_gone(const struct finishing *f, struct db *db, bool *gone)
 {
-	int rc = f->r->server->session_gone(db, f->gid->session, gone);
+	const uint64_t session = session_to_await(f);
+	int rc = f->r->server->session_gone(db, session, gone);
 
 	for (int i = 0; rc == OK && !*gone && i < GONE_WAITS; i++) {
 		(void)poll(NULL, 0, GONE_WAIT_MS);
-		rc = f->r->server->session_gone(db, f->gid->session, gone);
+		rc = f->r->server->session_gone(db, session, gone);
 	}
 	return rc;
 }
@@ -114,7 +124,7 @@ static enum branch_status of_a_living(const struct finishing *f, struct db *db)
 
 	if (f->r->stands_in) {
 		buf_printf(f->why, XA_SESSION_LIVES "%u",
-			   (unsigned)f->gid->session);
+			   (unsigned)session_to_await(f));
 		return later(f);
 	}
 	rc = s->listed(db, f->gid, &is_listed);
@@ -135,7 +145,8 @@ static enum branch_status on_own(const struct finishing *f, struct db *db)
 	const struct xa_server *s = f->r->server;
 	enum xa_answer answer = XA_ANSWER_NOTA;
 	const bool waits =
-		s->pinned && (db_is_mariadb(db) || xa_has_thread(f->gid));
+		s->pinned && (db_is_mariadb(db) ||
+			      (uint32_t)session_to_await(f) != XA_NO_THREAD);
 	bool gone = true;
 	int rc = OK;
 

@@ -113,7 +113,7 @@ static int read_thread(struct db *db, bool *pooled, bool *detaches)
 	return rc;
 }
 
-static int session(struct db *db, uint64_t *out)
+static int session(struct db *db, uint64_t *out, uint32_t *detaching)
 {
 	uint64_t start = 0;
 	bool pooled, detaches;
@@ -121,6 +121,9 @@ static int session(struct db *db, uint64_t *out)
 
 	if (rc == OK)
 		rc = started(db, &start);
+	*detaching = detaches && !pooled
+			     ? (uint32_t)mysql_thread_id(db_mysql(db))
+			     : 0;
 	*out = start << 32 |
 	       (pooled || detaches ? XA_NO_THREAD
 				   : (uint32_t)mysql_thread_id(db_mysql(db)));

@@ -49,8 +49,9 @@ static int run_on(struct db *db, const char *verb, const struct xa_gid *gid,
 	return rc;
 }
 
-static int session(struct db *db, uint64_t *out)
+static int session(struct db *db, uint64_t *out, uint32_t *detaching)
 {
+	*detaching = 0;
 	*out = (uint64_t)PQbackendPID(db_pg(db));
 	return OK;
 }

@@ -46,6 +46,7 @@ struct treaty_xa {
 	struct db *db;
 	void *native; /* closed by us; NULL: the db owns it */
 	uint64_t session;
+	uint32_t detaching; /* see xa_server.session() */
 	enum xa_state state;
 	bool abandoned; /* the program let go of it while it was pinned */
 	bool doomed;    /* rollback-only, by the program or an error */

@@ -20,7 +20,9 @@
 /* What the trace of a branch is looked up by. */
 struct xa_mark {
 	struct bytes stamp; /* identity_stamp(); empty: unknown */
-	char xact[24];      /* PostgreSQL's 64-bit transaction id; "" unknown */
+	/* PostgreSQL's 64-bit transaction id; "" unknown. In MySQL's phase two, the thread id
+	 * of a session that detaches its branches. */
+	char xact[24];
 	/* PostgreSQL: when the transaction began, by the server's clock. Phase two has
 	 * it only if .xact may not be durable, so that a crash can reassign that id. */
 	uint64_t began_us;
@@ -28,8 +30,8 @@ struct xa_mark {
 	bool read_only;    /* the branch was started so */
 };
 
-/* MySQL: stands for the thread id of a session that nobody may wait for or end, because it
- * is behind a pooler or detaches its branches. */
+/* MySQL: stands for the thread id of a session that its own application must not wait for or
+ * end, because it is behind a pooler or detaches its branches. */
 #define XA_NO_THREAD 0xffffffffu
 
 static inline bool xa_has_thread(const struct xa_gid *gid)
@@ -42,8 +44,9 @@ static inline bool xa_has_thread(const struct xa_gid *gid)
 	"its program is not connected to treatyd, but its database session lives; if the program is dead, end the session "
 
 struct xa_server {
-	/* Id of the session: backend pid; start of the server and thread id. */
-	int (*session)(struct db *db, uint64_t *out);
+	/* Id of the session: backend pid; start of the server and thread id.
+	 * *detaching: the thread id if the session detaches its branches, and is not pooled; else 0. */
+	int (*session)(struct db *db, uint64_t *out, uint32_t *detaching);
 	int (*begin)(struct db *db, const struct xa_gid *gid, bool read_only);
 	/*
 	 * Leave the trace by which the branch is found out about later; fills

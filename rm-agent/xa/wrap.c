@@ -28,7 +28,8 @@ static int finish_wrap(struct treaty *t, struct db *db, void *native,
 	rc = db_activate_role(db) == OK
 		     ? xa_resource_get(t, db, &mine, &xa->r)
 		     : xa_fail_db(db, E_IO, "activating the login's role");
-	if (rc == OK && xa->r->server->session(db, &xa->session) != OK) {
+	if (rc == OK &&
+	    xa->r->server->session(db, &xa->session, &xa->detaching) != OK) {
 		rc = xa_fail_db(db, E_IO, "asking for the session");
 		xa_resource_drop(xa->r);
 	}

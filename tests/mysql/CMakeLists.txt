@@ -79,3 +79,9 @@ foreach(script cli_doctor proxy_ddl proxy_deadlocks_my proxy_dumps proxy_locks p
   set_tests_properties(mysql/${script} PROPERTIES LABELS mysql TIMEOUT 600
                        ENVIRONMENT SERVERS_MARIADB=mysql)
 endforeach()
+# Only MySQL detaches a prepared branch from its living program.
+add_test(NAME mysql/xa_agent
+         COMMAND ${Python3_EXECUTABLE} ${scripts}/xa_agent.py ${treaty_SOURCE_DIR}
+                 $<TARGET_FILE:treatyd> $<TARGET_FILE:treaty_cli> $<TARGET_FILE:treaty-proxy>
+                 $<TARGET_FILE:xa_job>)
+set_tests_properties(mysql/xa_agent PROPERTIES LABELS mysql TIMEOUT 600 ENVIRONMENT SERVERS_MARIADB=mysql)

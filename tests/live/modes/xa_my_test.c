@@ -34,7 +34,7 @@ static void raw_prepared(struct xa_world *w, struct db *raw, const char *xid,
 
 	(void)w;
 	*mark = (struct xa_mark){ .table = "test.treaty_xa" };
-	assert_int_equal(xa_my.session(raw, &session), OK);
+	assert_int_equal(xa_my.session(raw, &session, &(uint32_t){ 0 }), OK);
 	assert_int_equal(xa_gid_make(gid, bytes_of(xid), 9, session), OK);
 	assert_int_equal(xa_my.begin(raw, gid, false), OK);
 	assert_int_equal(mysql_query(db_mysql(raw), sql), 0);
@@ -624,7 +624,7 @@ static void test_recovery_of_another_databases_branch_raises_no_alarm(
 
 	xa_sql(w, "CREATE TABLE neighbour_xa LIKE treaty_xa");
 	xa_prepared(w);
-	assert_int_equal(xa_my.session(owner, &session), OK);
+	assert_int_equal(xa_my.session(owner, &session, &(uint32_t){ 0 }), OK);
 	assert_int_equal(
 		xa_gid_make(&gid, bytes_of(treaty_xid(w->tx)), 9, session), OK);
 	assert_int_equal(xa_my.begin(owner, &gid, false), OK);

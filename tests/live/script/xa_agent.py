@@ -122,6 +122,9 @@ def a_missing_right_is_named() -> None:
             doctor = w.tc.treaty("doctor").stdout
             check("the doctor names it", right in doctor, doctor)
             w.sql(dsn, grant)
+            if dsn == MY and "MariaDB" not in w.sql(MY, "SELECT version()"):
+                await_error(xid, "GRANT XA_RECOVER_ADMIN ON")
+                w.sql(MY, "GRANT XA_RECOVER_ADMIN ON *.* TO keeper")
             until("the agent commits it", lambda xid=xid: w.tc.status(xid) == "Committed")
             check_equal("the balance", balance(dsn), 1)
             check("the doctor is content", right not in w.tc.treaty("doctor").stdout)

@@ -55,6 +55,11 @@ const (
 	innoDB     = " ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin"
 )
 
+// flushedNow is PostgreSQL's time. It also makes the commit wait for the disk, because treatyd never
+// repeats a call that has succeeded.
+const flushedNow = "CASE WHEN current_setting('synchronous_commit') <> 'off' THEN now()" +
+	" WHEN set_config('synchronous_commit', 'on', true) = 'on' THEN now() END"
+
 var tablePattern = regexp.MustCompile(`^([A-Za-z_]\w{0,62}\.)?[A-Za-z_]\w{0,62}$`)
 
 type tableKey struct {
@@ -99,7 +104,7 @@ func (d Dialect) buildSQL(table string) (barrierSQL, error) {
 	switch d {
 	case PostgreSQL:
 		key := "gid = $1 AND branch_id = $2 AND op = $3"
-		insert := "INSERT " + into + "($1, $2, $3, $4, '01', $5, now(), now())" + onConflict
+		insert := "INSERT " + into + "($1, $2, $3, $4, '01', $5, " + flushedNow + ", now())" + onConflict
 		lock := "pg_try_advisory_xact_lock(hashtextextended($1, to_regclass('" + table + "')::oid::bigint))"
 		return barrierSQL{
 			table: table,
@@ -172,7 +177,8 @@ const triedConfirm = "confirm after try"
 func enterSQL(target, lock string) map[string]string {
 	statement := func(verdicts string, ops ...string) string {
 		return "WITH claimed AS (SELECT WHERE " + lock + " IS NOT FALSE), added AS (INSERT INTO " + target +
-			" SELECT $2::text, $3::text, $4::text, op, '01', $5::text, now(), now() FROM claimed, (VALUES ('" + strings.Join(ops, "'), ('") + "')) v (op)" +
+			" SELECT $2::text, $3::text, $4::text, op, '01', $5::text, " + flushedNow + ", now()" +
+			" FROM claimed, (VALUES ('" + strings.Join(ops, "'), ('") + "')) v (op)" +
 			onConflict + " RETURNING id, op) SELECT CASE WHEN NOT EXISTS (SELECT FROM claimed) THEN 'busy'" + verdicts +
 			" ELSE COALESCE((SELECT id::text FROM added WHERE op = $5::text), $5::text) END"
 	}

@@ -98,6 +98,12 @@ const char *barrier_origin(const char *op)
 #define TIMES   ", create_time, update_time"
 #define UNIQUE  "gid, branch_id, op, barrier_id"
 
+/* PostgreSQL's time. It also makes the commit wait for the disk, because treatyd never repeats
+ * a call that has succeeded. */
+#define FLUSHED_NOW                                                            \
+	"CASE WHEN current_setting('synchronous_commit') <> 'off' THEN now()"  \
+	" WHEN set_config('synchronous_commit', 'on', true) = 'on' THEN now() END"
+
 /* MySQL's time is UTC, which no session's time zone changes. */
 void barrier_sql_insert(struct buf *out, enum dialect d, const char *table)
 {
@@ -105,7 +111,7 @@ void barrier_sql_insert(struct buf *out, enum dialect d, const char *table)
 	case DIALECT_POSTGRES:
 		buf_printf(out,
 			   "INSERT INTO %s (" COLUMNS TIMES ") VALUES "
-			   "($1, $2, $3, $4, $5, $6, now(), now()) "
+			   "($1, $2, $3, $4, $5, $6, " FLUSHED_NOW ", now()) "
 			   "ON CONFLICT (" UNIQUE ") DO NOTHING",
 			   table);
 		return;
@@ -130,11 +136,11 @@ void barrier_sql_insert(struct buf *out, enum dialect d, const char *table)
 void barrier_sql_insert_claimed(struct buf *out, const char *table,
 				const struct barrier_rows *rows)
 {
-	buf_printf(
-		out,
-		"INSERT INTO %s (" COLUMNS TIMES ") SELECT $2, $3, $4, "
-		"coalesce(op, $6::text), $5, $6::text, now(), now() FROM (VALUES ",
-		table);
+	buf_printf(out,
+		   "INSERT INTO %s (" COLUMNS TIMES ") SELECT $2, $3, $4, "
+		   "coalesce(op, $6::text), $5, $6::text, " FLUSHED_NOW
+		   ", now() FROM (VALUES ",
+		   table);
 	if (rows->before)
 		buf_printf(out, "('%s'), ", rows->before);
 	buf_printf(out,

@@ -8,7 +8,7 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
-from cases import adapter_case, case, same, unique
+from cases import Service, adapter_case, case, same, unique
 from queue_cases import service_with
 from replica import replica_of, start_replica
 from world import LIMIT_S, fetch, until
@@ -244,3 +244,29 @@ def barrier_keeps_the_row_of_a_duplicate_that_overtook_failed_work(s):
         same(s.call(db, note, "try", note=note, work=["ROLLBACK"], call=duplicate, fail=["try"])[0], 500)
         same(s.effects(note, db), ["try"])
         same((s.call(db, note, "try", note=note)[0], s.effects(note, db)), (200, ["try"]))
+
+
+@case
+def barrier_flushes_its_commit_and_keeps_a_stronger_setting(s: Service) -> None:
+    """A deferred trigger sees the setting with which each work commits."""
+    db, admin = "postgresql", s.world.sql["postgresql"]
+    admin(
+        "CREATE TABLE commits (note text, op text, setting text);"
+        " CREATE FUNCTION record_commit() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN"
+        " INSERT INTO commits VALUES (NEW.note, NEW.op, current_setting('synchronous_commit')); RETURN NULL; END $$;"
+        " CREATE CONSTRAINT TRIGGER record_commit AFTER INSERT ON effects INITIALLY DEFERRED"
+        " FOR EACH ROW EXECUTE FUNCTION record_commit()"
+    )
+    try:
+        for setting, expected in ("off", "on"), ("remote_apply", "remote_apply"):
+            admin(f"ALTER ROLE CURRENT_USER SET synchronous_commit = {setting}")
+            note = unique()
+            with service_with(s, setting, {}) as other:
+                same([other.call(db, note, op, note=note)[0] for op in ("try", "confirm")], [200, 200])
+                (xid,) = other.run(s.message(db, note))  # treatyd may call only the first service
+                same(s.tc.outcome(xid), "Committed")
+            found = admin(f"SELECT op, setting FROM commits WHERE note = '{note}' AND op <> 'action' ORDER BY op")
+            same(found, [(op, expected) for op in ("confirm", "sent", "try")])
+    finally:
+        admin("ALTER ROLE CURRENT_USER RESET synchronous_commit")
+        admin("DROP TRIGGER record_commit ON effects; DROP FUNCTION record_commit; DROP TABLE commits")

@@ -37,6 +37,10 @@ const TEXT_COLUMNS = `trans_type varchar(45) NOT NULL DEFAULT '', gid varchar(12
 	barrier_id varchar(45) NOT NULL DEFAULT '', reason varchar(45) NOT NULL DEFAULT ''`;
 const RESULT_KEY_COLUMNS =
 	'gid varchar(128) NOT NULL, branch_id varchar(128) NOT NULL, op varchar(45) NOT NULL, barrier_id varchar(45) NOT NULL';
+/** Also makes the commit wait for the disk, because treatyd never repeats a call that has succeeded. */
+const FLUSHED_NOW =
+	"CASE WHEN current_setting('synchronous_commit') <> 'off' THEN now()" +
+	" WHEN set_config('synchronous_commit', 'on', true) = 'on' THEN now() END";
 
 export function postgresqlStatements(table: string): Statements {
 	const results = `${table}_result`;
@@ -54,7 +58,7 @@ export function postgresqlStatements(table: string): Statements {
 			const ops = isConfirm ? ["'cancel'", '$4::text', ...fence] : [...fence, '$4::text'];
 			const ownId = '(SELECT id::text FROM added WHERE op = $4::text)';
 			return `WITH claimed AS (SELECT${claims ? ` WHERE ${lock('$5')}` : ''}),
-				added AS (INSERT INTO ${table} ${COLUMNS} SELECT $1::text, $2::text, $3::text, op, '01', $4::text, now(), now()
+				added AS (INSERT INTO ${table} ${COLUMNS} SELECT $1::text, $2::text, $3::text, op, '01', $4::text, ${FLUSHED_NOW}, now()
 					FROM claimed, (VALUES (${ops.join('), (')})) v (op)
 					ON CONFLICT (${KEY}) DO NOTHING RETURNING id, op)
 				SELECT CASE WHEN NOT EXISTS (SELECT FROM claimed) THEN 'busy'
@@ -67,7 +71,7 @@ export function postgresqlStatements(table: string): Statements {
 			create_time timestamptz(0) DEFAULT now(), update_time timestamptz(0) DEFAULT now(), UNIQUE (${KEY}))`,
 			index(table),
 		],
-		insert: `INSERT INTO ${table} ${COLUMNS} VALUES ($1, $2, $3, $4, '01', $5, now(), now()) ON CONFLICT (${KEY}) DO NOTHING RETURNING id`,
+		insert: `INSERT INTO ${table} ${COLUMNS} VALUES ($1, $2, $3, $4, '01', $5, ${FLUSHED_NOW}, now()) ON CONFLICT (${KEY}) DO NOTHING RETURNING id`,
 		selectReason: `SELECT reason FROM ${table} ${byKey}`,
 		selectId: `SELECT id FROM ${table} ${byKey}`,
 		delete: `DELETE FROM ${table} ${byKey}`,

@@ -200,6 +200,53 @@ static void test_repeated_confirms_do_not_deadlock(void **state)
 	}
 }
 
+static void test_postgresql_flushes_a_call_and_keeps_stronger_settings(
+	void **state)
+{
+	static const char *const settings[][2] = { { "off", "on" },
+						   { "local", "local" },
+						   { "remote_apply",
+						     "remote_apply" } };
+	struct cashier t;
+
+	(void)state;
+	cashier_open(&t, CASHIER_PG, cashier_dsn(CASHIER_PG));
+	cashier_tables(&t);
+	for (size_t i = 0; i < 2 * ARRAY_LEN(settings); i++) {
+		const char *const *setting = settings[i / 2];
+		enum treaty_barrier_verdict verdict;
+		char gid[20], sql[100];
+		const struct treaty_barrier b = { .trans_type = "tcc",
+						  .gid = gid,
+						  .branch_id = "7",
+						  .op = "try" };
+
+		(void)snprintf(gid, sizeof gid, "flushed%zu", i);
+		(void)snprintf(sql, sizeof sql, "SET synchronous_commit = %s",
+			       setting[0]);
+		assert_int_equal(db_command(t.db, sql), OK);
+		assert_int_equal(cashier_begin(&t), OK);
+		assert_int_equal(
+			i % 2 ? barrier_claim_pg(t.native, &b, false, &verdict)
+			      : barrier_call(t.db, &b, &verdict),
+			OK);
+		assert_int_equal(
+			cashier_number(
+				&t,
+				"SELECT (current_setting('synchronous_commit') = '%s')::int",
+				setting[1]),
+			1);
+		assert_int_equal(cashier_commit(&t), OK);
+		assert_int_equal(
+			cashier_number(
+				&t,
+				"SELECT (current_setting('synchronous_commit') = '%s')::int",
+				setting[0]),
+			1);
+	}
+	cashier_close(&t);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -207,6 +254,8 @@ int main(void)
 		cmocka_unit_test(test_merged_statements_leave_the_same_rows),
 		cmocka_unit_test(
 			test_a_first_try_or_confirm_takes_one_round_trip),
+		cmocka_unit_test(
+			test_postgresql_flushes_a_call_and_keeps_stronger_settings),
 		cmocka_unit_test(test_repeated_confirms_do_not_deadlock),
 	};
 

@@ -13,6 +13,9 @@ final class BarrierTables {
     private static final String COLUMNS =
             " (trans_type, gid, branch_id, op, barrier_id, reason, create_time, update_time)";
     private static final String ROW = " WHERE gid = ? AND branch_id = ? AND op = ? AND barrier_id = '01'";
+    /** Also makes the commit wait for the disk, because treatyd never repeats a call that has succeeded. */
+    private static final String FLUSHED_NOW = "CASE WHEN current_setting('synchronous_commit') <> 'off' THEN now()"
+            + " WHEN set_config('synchronous_commit', 'on', true) = 'on' THEN now() END";
     private static final int PURGE_MAX = 10_000;
 
     private final Sql sql;
@@ -91,7 +94,7 @@ final class BarrierTables {
         String result = sql.query("WITH claimed (trans_type, gid, branch_id, reason) AS"
                 + " (SELECT ?::text, ?::text, ?::text, ?::text WHERE pg_try_advisory_xact_lock(hashtextextended(?,"
                 + " to_regclass('" + table + "')::oid::bigint)) IS NOT FALSE), added AS (INSERT INTO " + table + COLUMNS
-                + " SELECT trans_type, gid, branch_id, COALESCE(op, reason), '01', reason, now(), now()"
+                + " SELECT trans_type, gid, branch_id, COALESCE(op, reason), '01', reason, " + FLUSHED_NOW + ", now()"
                 + " FROM claimed, (VALUES (" + String.join("), (", ops) + ")) v (op)"
                 + " ON CONFLICT DO NOTHING RETURNING id, op, reason)"
                 + " SELECT CASE WHEN NOT EXISTS (SELECT FROM claimed) THEN 'busy'"
@@ -134,7 +137,7 @@ final class BarrierTables {
     /** Returns whether it inserted the row. It waits for an open transaction that has inserted the same. */
     boolean insert(Key key, String op, String reason) throws SQLException {
         String id = sql.insertReturningId(sql.insertIfAbsent(table + COLUMNS
-                + " VALUES (?, ?, ?, ?, '01', ?, " + now + ", " + now + ")"),
+                + " VALUES (?, ?, ?, ?, '01', ?, " + (sql.isPostgres() ? FLUSHED_NOW : now) + ", " + now + ")"),
                 key.type(), key.xid(), key.branch(), op, reason);
         if (id != null && op.equals(key.op()) && reason.equals(op)) {
             ownId = id;

@@ -28,7 +28,9 @@ final class HookedConnection extends Forwarder {
     /** Any other statement may change the session, as {@code SELECT set_tenant(?)} does. */
     private static final Pattern ROW_ACCESS = Pattern.compile(
             "(?is)\\s*(?>/\\*.*?\\*/\\s*)?(?:insert|update|delete|merge|with|set\\s+local|select\\b.*?\\b(?:from|nextval))\\b");
-    private static final Pattern SESSION_FUNCTION = Pattern.compile("(?i)set_config|advisory_lock|get_lock");
+    /** The barrier's setting ends with its transaction. */
+    private static final Pattern SESSION_FUNCTION = Pattern.compile(
+            "(?i)set_config(?!\\('synchronous_commit', 'on', true\\))|advisory_lock|get_lock");
 
     private final Hook hook;
     private final Connection inner;

@@ -91,3 +91,38 @@ def timeout_takes_a_hooked_connection_too(s: Service) -> None:
     for db, hook in {db: name for name, db in s.info["hooks"].items()}.items():
         s.need_proxy(hook)
         free_hung_tries(s, db + "-hooked")
+
+
+def cancel_running_statement(s: Service, barrier: str) -> None:
+    """PostgreSQL does not notice a closed socket during a statement, so the session would keep its locks."""
+    if s.language == "typescript":  # its drivers have no such call; the connection keeps its place in the pool
+        return
+    statement = f"SELECT pg_sleep({10 * LIMIT_S}) AS n{unique()}"
+    running = f"SELECT pid FROM pg_stat_activity WHERE state = 'active' AND query LIKE '%{statement[-33:]}%'"
+
+    def is_running() -> bool:
+        return bool(s.world.sql["postgresql"](running + " AND pid <> pg_backend_pid()"))
+
+    seen = threading.Event()
+    with ThreadPoolExecutor(1) as pool:
+        for timeout_ms in TIMEOUTS_MS[2:]:
+            call = pool.submit(call_within, s, barrier, gid := unique(), "try", timeout_ms, sql={"try": statement})
+            until("the try has ended", lambda call=call: is_running() and seen.set() or call.done())
+            same((call.result()[0], s.effects(gid, "postgresql")), (500, []))
+            if seen.is_set():
+                break
+    assert seen.is_set(), "the statement has never begun"
+    until("the statement is cancelled", lambda: not is_running())
+
+
+@adapter_case
+def timeout_cancels_the_running_statement(s: Service, barrier: str) -> None:
+    if barrier.startswith("postgresql"):
+        cancel_running_statement(s, barrier)
+
+
+@needs("hooked_barriers")
+@also_direct
+def timeout_cancels_a_hooked_statement_too(s: Service) -> None:
+    s.world.need_proxy("postgresql")
+    cancel_running_statement(s, "postgresql-hooked")

@@ -13,6 +13,7 @@ from typing import Any
 log = logging.getLogger("treaty")
 
 TIMEOUT_HEADER = "TX-Timeout"
+_CANCEL_TIME_S = 5
 
 
 def deadline_of(headers: Mapping[str, str]) -> float | None:
@@ -21,12 +22,24 @@ def deadline_of(headers: Mapping[str, str]) -> float | None:
     return time.monotonic() + int(value) / 1000 if re.fullmatch("[1-9][0-9]{0,8}", value) else None
 
 
+def _cancel_statement(connection: Any) -> None:
+    """Cancels the running statement, during which PostgreSQL ignores a disconnect. MySQL's drivers have no such call."""
+    try:
+        if hasattr(connection, "cancel_safe"):
+            connection.cancel_safe(timeout=_CANCEL_TIME_S)
+        elif hasattr(connection, "cancel"):  # psycopg2
+            connection.cancel()
+    except Exception as error:
+        log.warning("cannot cancel the statement of a handler that has exceeded its timeout: %s", error)
+
+
 def sever_connection(connection: Any) -> None:
     """Makes the server roll back a DBAPI connection that another thread may be using. SQLite has no socket."""
     owner = getattr(connection, "_sock", connection)  # PyMySQL has no fileno()
     if not hasattr(owner, "fileno"):
         return
     with socket.socket(fileno=os.dup(owner.fileno())) as duplicate:
+        _cancel_statement(connection)  # first, because a pooler forgets the cancel key of a closed connection
         duplicate.shutdown(socket.SHUT_RDWR)
     if hasattr(connection, "detach"):  # the proxy of SQLAlchemy's pool, which frees its place
         connection.detach()

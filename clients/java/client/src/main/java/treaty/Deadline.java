@@ -8,6 +8,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import treaty.internal.Coordinator;
+import treaty.jdbc.Hook;
 
 /** The time limit of a participant's work. Work that exceeds it is interrupted, and loses its connection. */
 final class Deadline {
@@ -74,6 +75,11 @@ final class Deadline {
 
     /** The abort makes the server roll back, and the close frees the place in the pool. */
     private static void disconnect(Connection connection) {
+        try {
+            Hook.cancelStatement(connection);
+        } catch (SQLException | RuntimeException e) {
+            Coordinator.LOG.log(Level.WARNING, "cannot cancel a statement that has exceeded its timeout", e);
+        }
         try {
             connection.abort(Runnable::run);
         } catch (SQLException | RuntimeException e) {

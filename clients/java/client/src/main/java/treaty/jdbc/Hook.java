@@ -74,6 +74,22 @@ public final class Hook {
                 || ((HookedConnection) Proxy.getInvocationHandler(connection.unwrap(Hooked.class))).isPinned();
     }
 
+    /**
+     * Cancels the statement that another thread runs on PostgreSQL, which would ignore a disconnect meanwhile.
+     * The connection need not have a hook.
+     */
+    public static void cancelStatement(Connection connection) throws SQLException {
+        // The hook's own unwrap() runs SQL, which would wait for that statement.
+        while (connection.isWrapperFor(Hooked.class)) {
+            connection = ((HookedConnection) Proxy.getInvocationHandler(connection.unwrap(Hooked.class))).inner();
+        }
+        try {
+            Postgres.cancelStatement(connection);
+        } catch (NoClassDefFoundError ignored) {
+            // the application has no pgJDBC
+        }
+    }
+
     Map<String, Integer> direct() {
         return direct;
     }

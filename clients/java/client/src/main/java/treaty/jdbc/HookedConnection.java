@@ -65,6 +65,10 @@ final class HookedConnection extends Forwarder {
         }
     }
 
+    Connection inner() {
+        return inner;
+    }
+
     boolean isPinned() {
         return pinned;
     }

@@ -22,6 +22,12 @@ final class Postgres {
         backslashesEscape();
     }
 
+    static void cancelStatement(Connection connection) throws SQLException {
+        if (connection.isWrapperFor(BaseConnection.class)) {
+            connection.unwrap(BaseConnection.class).cancelQuery();
+        }
+    }
+
     boolean isIdle() {
         return driver.getTransactionState() == TransactionState.IDLE;
     }

@@ -113,7 +113,8 @@ func (c *Client) try(ctx context.Context, branch TCC, target *url.URL, id string
 	if a.status/100 == 2 {
 		name := scope.TargetOf(target)
 		if a.header.Get(receiptHeader) != participantReceipt && !c.noReceipts.Has(name) {
-			return nil, &Error{Kind: ErrUnknown, Op: "try", XID: xid, HTTPStatus: a.status, Detail: scope.MissingReceipt("POST " + name)}
+			detail := scope.MissingReceipt("POST "+name) + " and, for its confirm and cancel, in treatyd's no_receipt_targets"
+			return nil, &Error{Kind: ErrUnknown, Op: "try", XID: xid, HTTPStatus: a.status, Detail: detail}
 		}
 		return a.body, nil
 	}

@@ -377,8 +377,15 @@ def receipt_that_a_callee_misses_cannot_be_swallowed(s: Service) -> None:
 @case
 def receipt_of_a_try_is_required(s: Service) -> None:
     peer = s.world.peer
-    peer.actions["/exempt/try"] = lambda _: PAGE
-    Order(s).rolls_back(catch({"do": "tcc", "data": {}, "url": peer.on(lambda _: PAGE)}))
+
+    def page_for_a_try(request: Any) -> Any:
+        return "op=try" in request.path and PAGE  # treatyd would repeat a confirm or cancel that gets it
+
+    peer.actions["/exempt/try"] = page_for_a_try
+    unproven = {"do": "tcc", "data": {}, "url": peer.on(page_for_a_try)}
+    Order(s).rolls_back(catch(unproven))
+    text = Order(s).rolls_back(unproven, kind=None)
+    assert "TREATY_NO_RECEIPTS" in text and "no_receipt_targets" in text, text
     Order(s).commits({"do": "tcc", "data": {}, "url": peer.url + "/exempt/try"}, s.tcc(unique()))
 
 

@@ -696,8 +696,9 @@ async function callTry(
 	if (!response.ok) throw unknown(`HTTP ${response.status}`, { httpStatus: response.status });
 	if (response.headers.get(RECEIPT_HEADER) !== PARTICIPANT_RECEIPT) {
 		const { origin, pathname } = new URL(url);
+		const advice = `${MISSING_ADVICE} and, for its confirm and cancel, in treatyd's no_receipt_targets`;
 		if (givesReceipts(origin + pathname))
-			throw unknown(`POST ${origin}${pathname} succeeded without a receipt: ${MISSING_ADVICE}`, {
+			throw unknown(`POST ${origin}${pathname} succeeded without a receipt: ${advice}`, {
 				code: 'no_receipt',
 				httpStatus: response.status,
 			});

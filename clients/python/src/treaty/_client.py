@@ -684,7 +684,8 @@ class AsyncClient:
                 raise Unknown(
                     f"try of {xid}, POST {without_secrets(url)}, answered {reply.status} without a receipt: a gateway,"
                     " a login check or an exception handler may have answered in the participant's place."
-                    " If that participant gives no receipts, list it in TREATY_NO_RECEIPTS",
+                    " If that participant gives no receipts, list it in TREATY_NO_RECEIPTS and, for its confirm"
+                    " and cancel, in treatyd's no_receipt_targets",
                     xid=xid,
                     status=reply.status,
                 )

@@ -144,8 +144,8 @@ public final class Tcc {
             throw new UnknownOutcomeException(unknown + "HTTP " + response.statusCode() + why, xid, null, null, null);
         } else if (!response.headers().allValues(Http.RECEIPT_HEADER).contains(Http.PARTICIPANT_RECEIPT)
                 && !treaty.coordinator().options().noReceipts().lists(Origins.withPath(url))) {
-            throw new UnknownOutcomeException(unknown + OutgoingCall.missingReceipt("POST " + Origins.withPath(url)),
-                    xid, null, null, null);
+            throw new UnknownOutcomeException(unknown + OutgoingCall.missingReceipt("POST " + Origins.withPath(url))
+                    + " and, for its confirm and cancel, in treatyd's no_receipt_targets", xid, null, null, null);
         }
         return response.body();
     }

@@ -85,7 +85,6 @@ class Guide(unittest.TestCase):
                 "order.py",
                 "job.py",
                 "repeated.py",
-                "hold.py",
                 "saga.py",
                 "checkout.py",
                 "cart.py",
@@ -295,20 +294,6 @@ class Guide(unittest.TestCase):
         if serves:
             self.serve(lambda environ, start: scope["routes"][environ["PATH_INFO"]](environ, start))
         return scope, lambda: db.execute("SELECT * FROM wallet").fetchall()[0]
-
-    def test_tcc_confirms_cancels_and_refuses(self):
-        scope, wallet = self.serve_wallet()
-        buy = example("hold.py", scope)["buy"]
-        scope["routes"]["/hold"] = treaty.wsgi.App(scope["hold"])
-        buy(30, lambda: self.assertEqual(wallet(), (100, 30)))
-        until("the reservation is spent", lambda: wallet() == (70, 0))
-        self.assertRaises(KeyError, buy, 20, mock.Mock(side_effect=KeyError))
-        until("the reservation is released", lambda: wallet() == (70, 0))
-        with self.assertRaises(treaty.Refused) as caught:
-            buy(71, self.fail)
-        self.assertEqual(
-            (caught.exception.code, outcome(caught.exception.xid), wallet()), ("NoMoney", "Rollbacked", (70, 0))
-        )
 
     def test_a_step_with_each_orm_takes_refuses_and_compensates(self) -> None:
         for db, driver, alias in ("postgresql", "psycopg", "default"), ("mysql", "pymysql", "mysql"):

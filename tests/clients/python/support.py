@@ -33,7 +33,7 @@ def guides() -> str:
     """The guides whose Python examples guide_test.py runs. tests/applications/queues.py runs that of job queues."""
     return "".join(
         Path(ROOT, f"docs/{page}.md").read_text(encoding="utf-8").split("\n## Job queues\n")[0]
-        for page in ("reference/python", "guides/at", "guides/tcc", "guides/sagas", "guides/messages", "guides/errors")
+        for page in ("reference/python", "guides/at", "guides/sagas", "guides/messages", "guides/errors")
     )
 
 

@@ -276,6 +276,9 @@ static void run_each(struct eye *e, const struct case_list *list)
 			continue;
 		}
 		if (e->dialect == DIALECT_POSTGRES) {
+			/* With the extension, an error just after a rollback would be a conflict. */
+			buf_put_text(&sql,
+				     "SET LOCAL treaty.reads = 'undecided';\n");
 			buf_put_text(
 				&sql,
 				"DO $fill$ BEGIN SET CONSTRAINTS ALL IMMEDIATE;\n");
@@ -285,7 +288,10 @@ static void run_each(struct eye *e, const struct case_list *list)
 					"BEGIN %s; EXCEPTION WHEN OTHERS THEN NULL; END;\n",
 					list->at[i++]);
 			buf_put_text(&sql, "END $fill$");
-			REQUIRE(run_buf(e, &sql, NULL));
+			if (!run_buf(e, &sql, NULL)) {
+				(void)fputs(PQerrorMessage(e->native), stderr);
+				REQUIRE(false);
+			}
 			break;
 		}
 		/* MySQL stops at a failure; the next round continues behind it. */

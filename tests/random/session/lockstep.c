@@ -369,8 +369,9 @@ static bool is_comparable(const struct lockstep *l,
 	if (strstr(sql, "fee(") && l->sides->captured && l->local.migrated &&
 	    is_migrated(l, MIGRATION_FUNCTION))
 		return false;
-	/* The twin has no global locks to skip. */
-	return !l->rival || l->sides->captured || !strstr(sql, "SKIP LOCKED");
+	/* The twin has no global locks to skip. Under capture, a block waits for them. */
+	return !l->rival || (l->sides->captured && !l->outside) ||
+	       !strstr(sql, "SKIP LOCKED");
 }
 
 /* A refusal counts in @@error_count, as any error does. */

@@ -162,8 +162,10 @@ static void run(const struct saga_def *def, struct bytes in, uint64_t draw)
 	p.limits.data_max = 4096;
 	saga_turn_init(&p.turn, &mem_heap);
 	rc = saga_begin(def, &p.limits, &start, &p.turn);
-	REQUIRE(rc == OK);
-	play(&p);
+	/* A strict graph refuses an input that lacks what it reads. */
+	REQUIRE(rc == OK || (rc == E_INVALID && p.turn.no.len > 0));
+	if (rc == OK)
+		play(&p);
 	mem_free(&mem_heap, p.state);
 	saga_turn_fini(&p.turn);
 }

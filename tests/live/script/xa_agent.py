@@ -43,6 +43,7 @@ def agent(*dsns: str) -> Iterator[None]:
     argv = [TREATY, "agent", "--coordinator", w.coordinator, *(f"--database={dsn}" for dsn in dsns)]
     process = Process(argv, w.folder + "/agent.log").start()
     try:
+        process.says("agent ready")
         yield
     finally:
         check("the agent stops", process.stop() == 0, process.tail())

@@ -622,21 +622,38 @@ static bool advise_heuristic(struct cli *c, const cJSON *tx,
 	return true;
 }
 
-/* Deliveries that were given up are replayed one by one. */
-static void advise_letters(struct cli *c, const cJSON *tx)
+/* Deliveries that were given up are replayed one by one, except those that a saga has
+ * refused. Returns whether only such refusals are left, so that a retry is of no use. */
+static bool advise_letters(struct cli *c, const cJSON *tx)
 {
+	bool has_refusal = false, has_other = false;
 	const cJSON *branch;
 
 	cJSON_ArrayForEach(branch, json_member(tx, "branches"))
 	{
+		const struct bytes target = json_string(branch, "resource");
+		const bool refused =
+			is_dead_letter(branch) &&
+			bytes_has_prefix(target, BYTES("sagas:")) &&
+			json_count(branch, "status_code") ==
+				BRANCH_COMMIT_UNRETRYABLE;
+
+		has_refusal |= refused;
+		has_other |= !refused && !json_is_null(branch, "why") &&
+			     !json_flag(branch, "given_up");
 		if (!is_dead_letter(branch))
 			continue;
-		buf_put_text(&c->out, "  fix the cause, then redeliver it:\n");
-		put_command(c, "message replay", tx);
-		buf_put_char(&c->out, ' ');
+		buf_put_text(
+			&c->out,
+			refused ? "  the transaction has committed, but the saga did not get this start or answer\n"
+				  "  repair the data by hand (runbook: Dead letter), then force-complete the delivery:\n"
+				: "  fix the cause, then redeliver it:\n");
+		put_command(c, refused ? "tx give-up" : "message replay", tx);
+		buf_put_text(&c->out, refused ? " --branch " : " ");
 		put_safe(&c->out, json_string(branch, "id"));
 		buf_put_text(&c->out, " --reason TEXT\n");
 	}
+	return has_refusal && !has_other;
 }
 
 /* For a branch, or an entry of "unconfirmed". */
@@ -761,6 +778,17 @@ static void print_advice(struct cli *c, const cJSON *tx,
 		advise_left_behind(c, tx, undo);
 		return;
 	}
+	if (bytes_has_prefix(json_string(tx, "last_error"),
+			     BYTES("BadAnswer:")) &&
+	    bytes_equal(json_string(tx, "kind"), BYTES("saga")) &&
+	    !json_flag(tx, "stopped")) {
+		buf_put_text(
+			&c->out,
+			"\nsuggested actions\n  correct the answer to the step that the last error names:\n");
+		put_command(c, "saga complete", tx);
+		buf_put_text(&c->out, " STEP --result JSON --reason TEXT\n");
+		return;
+	}
 	if (json_count(tx, "status_code") == GTX_BEGIN) {
 		advise_undecided(c, tx);
 		return;
@@ -785,7 +813,8 @@ static void print_advice(struct cli *c, const cJSON *tx,
 		failed = failed || (json_string(branch, "last_error").len > 0 &&
 				    json_string(branch, "why").len > 0);
 	}
-	advise_letters(c, tx);
+	if (advise_letters(c, tx) && !json_flag(tx, "stopped"))
+		return;
 	if (advise_missing_agents(c, tx) && !json_flag(tx, "hung") &&
 	    !json_flag(tx, "stopped"))
 		return;

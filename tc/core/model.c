@@ -3,6 +3,7 @@
 #include "base/hash.h"
 #include "base/xid.h"
 #include "tc/core/database_waits.h"
+#include "tc/core/parts/saga_target.h"
 #include "tc/core/queue.h"
 #include "tc/core/target.h"
 
@@ -367,6 +368,11 @@ static int copy_spec(struct branch *b, struct core *c,
 	b->delivery->branch = b;
 	b->delivery->line.target = b->job.lane->resource->name;
 	b->delivery->line.key = b->delivery->key;
+	if (is_saga_target(spec->resource) &&
+	    saga_payload_subject(&b->delivery->by_saga.hash, c->mem,
+				 c->config.seed, spec->resource,
+				 spec->application_data) != OK)
+		return E_NOMEM;
 	return backlog_entry_init(&b->delivery->backlog, &c->backlogs,
 				  spec->resource);
 }
@@ -604,6 +610,9 @@ void branch_join(struct core *c, struct branch *b, struct gtx *g)
 	g->has_keys = g->has_keys || (b->delivery && b->delivery->key.len > 0);
 	count_hung(c, b, true);
 	remember_key(c, b);
+	if (b->delivery && b->delivery->by_saga.hash)
+		map_insert(&c->saga_deliveries, &b->delivery->by_saga,
+			   b->delivery->by_saga.hash);
 	g->n_listed++;
 	target_join(c, b);
 }
@@ -727,6 +736,8 @@ void gtx_retire(struct core *c, struct gtx *g)
 		job_place(c, &b->job, PLACE_NONE);
 		if (b->delivery)
 			(void)key_lines_leave(&c->lines, &b->delivery->line);
+		if (b->delivery && b->delivery->by_saga.hash)
+			map_remove(&c->saga_deliveries, &b->delivery->by_saga);
 		branch_free_locks(c, b);
 		list_remove(&b->job.held.node);
 		map_remove(&c->branches, &b->by_id);

@@ -207,6 +207,8 @@ struct delivery {
 	uint64_t turn;         /* in that order; 0: its transaction's */
 	struct key_place line; /* if it has a key */
 	struct backlog_entry backlog;
+	struct map_node
+		by_saga; /* on core.saga_deliveries, unless .hash is 0 */
 	struct branch *branch;
 };
 
@@ -370,9 +372,10 @@ struct core {
 	uint64_t commit_seq; /* of the last commit that gave up locks */
 	struct fx fx;
 
-	struct roll roll;       /* of struct gtx */
-	struct map branches;    /* by id */
-	struct map client_keys; /* see branch_of_key() */
+	struct roll roll;           /* of struct gtx */
+	struct map branches;        /* by id */
+	struct map client_keys;     /* see branch_of_key() */
+	struct map saga_deliveries; /* by saga_payload_subject() */
 	struct undo_times undo_times;
 	struct split_times split_times;
 	struct mark_summary mark_summary;

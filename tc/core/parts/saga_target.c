@@ -1,6 +1,8 @@
 #include "tc/core/parts/saga_target.h"
 
+#include "base/hash.h"
 #include "base/json.h"
+#include "base/xid.h"
 
 #include <stddef.h>
 
@@ -189,4 +191,37 @@ int saga_payload_read(struct saga_payload *out, struct arena *arena,
 		return make_start(&out->request, &m, why);
 	return make_answer(&out->request, &m,
 			   bit == COMPLETE ? MOVE_COMPLETE : MOVE_REFUSE, why);
+}
+
+uint64_t saga_subject_of_key(uint64_t seed, struct bytes business_key)
+{
+	return hash_bytes(seed, business_key) | UINT64_C(1) << 63;
+}
+
+uint64_t saga_subject_of_run(uint64_t seed, uint64_t number)
+{
+	return hash_u64(seed, number) | UINT64_C(1) << 63;
+}
+
+int saga_payload_subject(uint64_t *out, const struct mem *mem, uint64_t seed,
+			 struct bytes target, struct bytes data)
+{
+	struct bytes coordinator;
+	struct saga_payload p;
+	struct arena arena;
+	struct buf why;
+	uint64_t number;
+	int rc;
+
+	*out = 0;
+	arena_init(&arena, mem, 0);
+	buf_init(&why, &arena.as_mem);
+	rc = saga_payload_read(&p, &arena, target, data, &why);
+	if (rc == OK && p.request.business_key.len > 0)
+		*out = saga_subject_of_key(seed, p.request.business_key);
+	else if (rc == OK && p.request.xid.len > 0 &&
+		 xid_parse(p.request.xid, &coordinator, &number) == OK)
+		*out = saga_subject_of_run(seed, number);
+	arena_fini(&arena);
+	return rc == E_NOMEM ? rc : OK;
 }

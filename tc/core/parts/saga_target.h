@@ -34,4 +34,12 @@ MUST_CHECK int saga_payload_read(struct saga_payload *out, struct arena *arena,
 				 struct bytes target, struct bytes data,
 				 struct buf *why);
 
+/* A hash of the saga that a payload names, by business key or by number. Never 0. */
+uint64_t saga_subject_of_key(uint64_t seed, struct bytes business_key);
+uint64_t saga_subject_of_run(uint64_t seed, uint64_t number);
+/* One of these, or 0 if the payload names no saga. OK or E_NOMEM. */
+MUST_CHECK int saga_payload_subject(uint64_t *out, const struct mem *mem,
+				    uint64_t seed, struct bytes target,
+				    struct bytes data);
+
 #endif

@@ -9,6 +9,7 @@
 #include "tc/core/request.h"
 #include "tc/core/request_key.h"
 #include "tc/core/rows.h"
+#include "tc/core/sagas/saga_delivery.h"
 #include "tc/core/sagas/saga_keep.h"
 #include "tc/core/sagas/saga_say.h"
 #include "tc/core/sagas/saga_wait.h"
@@ -321,8 +322,14 @@ static int deny_size(struct core *c, const struct request *rq, size_t steps)
 static int begin(struct core *c, const struct request *rq, struct begin *b)
 {
 	size_t steps = saga_def_steps(b->machine->def);
-	int rc;
+	const struct gtx *holder;
+	int rc = saga_start_holder(c, rq, saga_def_name(b->machine->def),
+				   &holder);
 
+	if (rc != OK || holder) {
+		discard(c, b);
+		return rc == OK ? saga_refuse_held(c, rq, NULL, holder) : rc;
+	}
 	if (recall_refuses_keys(c, rq)) {
 		discard(c, b);
 		return request_refuse_full(c, rq, NULL, KEYS_FULL);

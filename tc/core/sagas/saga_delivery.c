@@ -1,10 +1,13 @@
 #include "tc/core/sagas/saga_delivery.h"
 
+#include "base/json.h"
 #include "base/tagged.h"
+#include "tc/core/answer.h"
 #include "tc/core/dispatch.h"
 #include "tc/core/operation.h"
 #include "tc/core/parts/saga_target.h"
 #include "tc/core/request.h"
+#include "tc/core/sagas/saga_wait.h"
 
 /* The sender of the core's own requests. No listener's peer has this number. */
 #define PEER_SELF (PEER_URL - 1)
@@ -106,52 +109,302 @@ static int address_request(struct core *c, struct saga_payload *p,
 	return fx_ok(&c->fx) ? OK : E_NOMEM;
 }
 
-static bool is_open_start(struct core *c, const struct branch *b,
-			  struct bytes business_key, struct bytes machine)
+/* ---- open deliveries ---- */
+
+/* A search among the open deliveries that name one saga. */
+struct open_search {
+	struct core *core;
+	/* 1: this is the one. 0, or E_NOMEM. `scratch` lasts for the call. */
+	int (*matches)(struct open_search *s, const struct branch *b,
+		       struct saga_payload *p, struct arena *scratch);
+	const struct request *rq;
+	struct bytes machine;  /* may be empty */
+	const struct gtx *own; /* registers `rq`; or NULL */
+	/* Where the answer `rq` would arrive. */
+	struct gtx *run;
+	struct bytes step;
+	uint32_t task;
+	bool has_tried; /* another answer, which replaced core.sagas.turn */
+};
+
+/* Will it be delivered if its transaction commits, with no operator's replay? */
+static bool is_open_delivery(const struct branch *b)
 {
-	const struct bytes target = BYTES(SAGA_TARGET_START);
-	struct saga_payload start;
-	struct arena arena;
-	struct buf why;
-	bool matches;
+	return !branch_finished(b->status) && !branch_hung(b->status) &&
+	       !gtx_deciding_rollback(b->gtx->status);
+}
+
+/* *found is the transaction of the first match, or NULL. OK or E_NOMEM. */
+static int find_open_delivery(struct open_search *s, uint64_t subject,
+			      const struct gtx **found)
+{
+	struct map_node *node = map_find(&s->core->saga_deliveries, subject);
+
+	*found = NULL;
+	for (; node && !*found; node = map_find_next(node)) {
+		const struct branch *b =
+			CONTAINER_OF(node, struct delivery, by_saga)->branch;
+		struct saga_payload p;
+		struct arena scratch;
+		struct buf why;
+		int rc;
+
+		if (!is_open_delivery(b))
+			continue;
+		arena_init(&scratch, s->core->mem, 0);
+		buf_init(&why, &scratch.as_mem);
+		rc = saga_payload_read(&p, &scratch,
+				       b->job.lane->resource->name,
+				       b->application_data, &why);
+		if (rc == OK)
+			rc = s->matches(s, b, &p, &scratch);
+		arena_fini(&scratch);
+		if (rc == E_NOMEM)
+			return rc;
+		if (rc == 1)
+			*found = b->gtx;
+	}
+	return OK;
+}
+
+static int find_by_business_key(struct open_search *s, const struct gtx **found)
+{
+	*found = NULL;
+	if (s->rq->business_key.len == 0)
+		return OK;
+	return find_open_delivery(
+		s,
+		saga_subject_of_key(s->core->config.seed, s->rq->business_key),
+		found);
+}
+
+/* An empty machine matches any. */
+static bool names_same_saga(const struct open_search *s,
+			    const struct saga_payload *p)
+{
+	return bytes_equal(p->request.business_key, s->rq->business_key) &&
+	       (s->machine.len == 0 || p->machine.len == 0 ||
+		bytes_equal(p->machine, s->machine));
+}
+
+/* Compares JSON values; an empty one stands for `absent`. 1, 0 or E_NOMEM. */
+static int values_differ(struct bytes a, struct bytes b, struct bytes absent,
+			 struct arena *scratch)
+{
+	uint64_t digests[2];
 	int rc;
 
-	if (branch_finished(b->status) || branch_hung(b->status) ||
-	    !bytes_equal(b->job.lane->resource->name, target))
-		return false;
-	arena_init(&arena, c->mem, 0);
-	buf_init(&why, &arena.as_mem);
-	rc = saga_payload_read(&start, &arena, target, b->application_data,
-			       &why);
-	c->fx.failed |= rc == E_NOMEM;
-	matches = rc == OK &&
-		  bytes_equal(start.request.business_key, business_key) &&
-		  (machine.len == 0 || start.machine.len == 0 ||
-		   bytes_equal(start.machine, machine));
-	arena_fini(&arena);
-	return matches;
+	if (bytes_equal(a, b))
+		return 0;
+	rc = saga_digest(a.len > 0 ? a : absent, scratch, &digests[0]);
+	if (rc == OK)
+		rc = saga_digest(b.len > 0 ? b : absent, scratch, &digests[1]);
+	return rc == E_NOMEM ? rc : rc != OK || digests[0] != digests[1];
+}
+
+static int answers_differ(const struct request *a, const struct request *b,
+			  struct arena *scratch)
+{
+	if (a->move != b->move)
+		return 1;
+	if (a->move == MOVE_REFUSE)
+		return !bytes_equal(a->text, b->text);
+	return values_differ(a->input, b->input, BYTES("null"), scratch);
+}
+
+/* Is this a start of the search's saga? Sets p->machine also for an inline definition:
+ * a graph has a "name", and a state machine a "Name". 1, 0 or E_NOMEM. */
+static int starts_same_saga(const struct open_search *s, struct saga_payload *p,
+			    struct arena *scratch)
+{
+	struct bytes key, value;
+	struct json_walk walk;
+	struct buf name;
+
+	if (p->request.type != RQ_SAGA_START)
+		return 0;
+	if (p->request.text.len == 0)
+		return names_same_saga(s, p);
+	buf_init(&name, &scratch->as_mem);
+	json_walk_init(&walk, p->request.text);
+	while (name.len == 0 && json_walk(&walk, &key, &value))
+		if (json_type(value) == JSON_TEXT &&
+		    (bytes_equal(key, BYTES("\"name\"")) ||
+		     bytes_equal(key, BYTES("\"Name\""))))
+			json_get_text(&name, value);
+	p->machine = buf_bytes(&name);
+	return buf_error(&name) == OK ? names_same_saga(s, p) : E_NOMEM;
+}
+
+static int is_pending_start(struct open_search *s, const struct branch *b,
+			    struct saga_payload *p, struct arena *scratch)
+{
+	int rc;
+
+	if (b->gtx != s->own && !gtx_deciding_commit(b->gtx->status))
+		return 0;
+	rc = starts_same_saga(s, p, scratch);
+	/* At a registration, a run that exists has just judged the answer itself. */
+	if (rc == 1 && s->own &&
+	    saga_keys_find(&s->core->keys, p->machine, p->request.business_key))
+		return 0;
+	return rc;
 }
 
 /* Is the saga of this answer about to start, by a committed transaction or by `own`?
  * Check fx_ok(). */
 static bool start_is_pending(struct core *c, const struct gtx *own,
-			     struct bytes business_key, struct bytes machine)
+			     const struct saga_payload *answer)
 {
-	size_t at = roll_above(&c->roll, 0);
-	const struct gtx *g;
+	struct open_search s = { .core = c,
+				 .matches = is_pending_start,
+				 .rq = &answer->request,
+				 .machine = answer->machine,
+				 .own = own };
+	const struct gtx *starter;
 
-	if (business_key.len == 0 ||
-	    !peers_know(&c->peers, BYTES(SAGA_TARGET_START)))
-		return false;
-	while ((g = roll_up(&c->roll, &at))) {
-		if (g != own && !gtx_deciding_commit(g->status))
-			continue;
-		LIST_EACH(node, &g->branches)
-			if (is_open_start(c, branch_at(node), business_key,
-					  machine))
-				return true;
-	}
+	c->fx.failed |= find_by_business_key(&s, &starter) != OK;
+	return starter != NULL;
+}
+
+/* Either start may run first, so one without input is no look-up here. */
+static int is_rival_start(struct open_search *s, const struct branch *b,
+			  struct saga_payload *p, struct arena *scratch)
+{
+	const struct request *held = &p->request;
+	int rc;
+
+	(void)b;
+	rc = starts_same_saga(s, p, scratch);
+	if (rc != 1)
+		return rc;
+	rc = values_differ(held->text, s->rq->text, BYTES("null"), scratch);
+	return rc != 0 ? rc
+		       : values_differ(held->input, s->rq->input, BYTES("{}"),
+				       scratch);
+}
+
+/* The saga has yet to start, so steps are compared as they are spelled. */
+static int is_rival_early_answer(struct open_search *s, const struct branch *b,
+				 struct saga_payload *p, struct arena *scratch)
+{
+	const struct request *held = &p->request;
+
+	(void)b;
+	if (!saga_is_answer(held) || !names_same_saga(s, p) ||
+	    held->task != s->rq->task || !bytes_equal(held->name, s->rq->name))
+		return 0;
+	return answers_differ(held, s->rq, scratch);
+}
+
+/* Trying an answer rereads the whole run, so this rules out most other steps first. */
+static bool may_name_step(const struct open_search *s,
+			  const struct request *held)
+{
+	if (held->task != TASK_ALL)
+		return s->task == SAGA_NO_TASK || s->task == held->task;
+	if (bytes_equal(held->name, s->rq->name))
+		return true;
+	for (size_t at = 0; at + held->name.len <= s->step.len; at++)
+		if (memcmp(s->step.data + at, held->name.data,
+			   held->name.len) == 0)
+			return true;
 	return false;
+}
+
+/* A step has a name, a path and a task number, so the run says which step is meant.
+ * An answer that the run already has, or would refuse, holds nothing. */
+static int is_rival_answer(struct open_search *s, const struct branch *b,
+			   struct saga_payload *p, struct arena *scratch)
+{
+	struct core *c = s->core;
+	const struct saga_turn *turn = &c->sagas->turn;
+	struct saga_sender sender;
+	const char *why;
+	int rc;
+
+	if (!saga_is_answer(&p->request) || !may_name_step(s, &p->request) ||
+	    !decode_sender(&sender, b->participant))
+		return 0;
+	rc = answers_differ(&p->request, s->rq, scratch);
+	if (rc != 1)
+		return rc;
+	rc = address_request(c, p, &sender, &why);
+	if (rc != OK || gtx_of_xid(c, p->request.xid) != s->run)
+		return rc == E_NOMEM ? rc : 0;
+	s->has_tried = true;
+	rc = saga_try_answer(c, &p->request, s->run);
+	if (rc == E_NOMEM)
+		return rc;
+	return rc == OK && !turn->repeated &&
+	       bytes_equal(turn->answered_step, s->step);
+}
+
+int saga_start_holder(struct core *c, const struct request *rq,
+		      struct bytes name, const struct gtx **holder)
+{
+	struct open_search s = {
+		.core = c, .matches = is_rival_start, .rq = rq, .machine = name
+	};
+
+	*holder = NULL;
+	return rq->peer == PEER_SELF ? OK : find_by_business_key(&s, holder);
+}
+
+int saga_answer_holder(struct core *c, const struct request *rq,
+		       struct gtx *run, const struct gtx **holder)
+{
+	const struct saga_key *key = run->saga->key;
+	const uint64_t seed = c->config.seed;
+	struct open_search s = { .core = c,
+				 .matches = is_rival_answer,
+				 .rq = rq,
+				 .run = run,
+				 .task = c->sagas->turn.answered };
+	int rc;
+
+	*holder = NULL;
+	if (rq->peer == PEER_SELF)
+		return OK;
+	s.step = fx_copy(&c->fx, c->sagas->turn.answered_step);
+	if (!fx_ok(&c->fx))
+		return E_NOMEM;
+	rc = find_open_delivery(
+		&s, saga_subject_of_run(seed, run->party.number), holder);
+	if (rc == OK && !*holder && key)
+		rc = find_open_delivery(&s, saga_subject_of_key(seed, key->key),
+					holder);
+	return rc == OK && !*holder && s.has_tried ? saga_try_answer(c, rq, run)
+						   : rc;
+}
+
+static const char *describe_hold(struct core *c, const struct request *rq,
+				 const struct gtx *holder)
+{
+	const struct bytes xid =
+		fx_xid(&c->fx, c->config.coordinator, holder->party.number);
+
+	return (const char *)fx_printf(
+		       &c->fx,
+		       "transaction %.*s %s with its commit; retry when it has completed, or roll it back if it is abandoned",
+		       (int)xid.len, (const char *)xid.data,
+		       rq->type == RQ_SAGA_START
+			       ? "starts this saga and business key with different input or another definition"
+			       : "gives this step a different answer")
+		.data;
+}
+
+int saga_refuse_held(struct core *c, const struct request *rq,
+		     const struct gtx *run, const struct gtx *holder)
+{
+	struct answer a = run ? answer_about(rq, E_STATE, run)
+			      : answer_to(rq, E_CONFLICT);
+
+	a.holder = holder->party.number;
+	a.what = describe_hold(c, rq, holder);
+	return fx_ok(&c->fx)
+		       ? answer_give(c, &a, run ? answer_rests_on(c, run) : 0)
+		       : E_NOMEM;
 }
 
 /* ---- registration ---- */
@@ -159,16 +412,22 @@ static bool start_is_pending(struct core *c, const struct gtx *own,
 static int refuse_registration(struct core *c, struct gtx *g,
 			       const struct request *rq, const struct answer *a)
 {
-	const struct bytes why =
-		fx_printf(&c->fx, "%.*s is refused: %s", (int)rq->resource.len,
-			  (const char *)rq->resource.data,
-			  a->what ? a->what : "there is no such saga");
+	const bool contradicts_itself = a->holder == g->party.number;
+	const struct bytes why = fx_printf(
+		&c->fx, "%.*s is refused: %s", (int)rq->resource.len,
+		(const char *)rq->resource.data,
+		contradicts_itself
+			? "this transaction already has a different start or answer for it; send only one"
+		: a->what ? a->what
+			  : "there is no such saga");
 	const char *text = (const char *)why.data;
 
 	if (!fx_ok(&c->fx))
 		return E_NOMEM;
 	if (a->is_full)
 		return request_refuse_full(c, rq, g, text);
+	if (a->holder && !contradicts_itself)
+		return request_refuse(c, rq, g, E_CONFLICT, text);
 	/* In the reply to a REGISTER, the other codes mean its transaction or its locks. */
 	return request_refuse(
 		c, rq, g,
@@ -186,8 +445,7 @@ int saga_delivery_admit(struct core *c, struct gtx *g, const struct request *rq,
 				      .gives_no_receipt = rq->gives_no_receipt,
 				      .reaches_all = !agent && !rq->own_only };
 	struct answer verdict = { .err = E_INVALID };
-	struct saga_payload p;
-	struct bytes key;
+	struct saga_payload p, as_sent;
 	struct buf why;
 	int rc;
 
@@ -209,7 +467,7 @@ int saga_delivery_admit(struct core *c, struct gtx *g, const struct request *rq,
 		sender.application = agent->application;
 	else if (p.request.application.len > 0)
 		sender.application = p.request.application;
-	key = p.request.business_key;
+	as_sent = p;
 	p.request.peer = rq->peer;
 	p.request.own_only = rq->own_only;
 	rc = address_request(c, &p, &sender, &verdict.what);
@@ -218,8 +476,25 @@ int saga_delivery_admit(struct core *c, struct gtx *g, const struct request *rq,
 				   &verdict);
 	if (rc == E_NOMEM || rc == E_AGAIN)
 		return rc;
-	if (verdict.err != OK && !(saga_is_answer(&p.request) &&
-				   start_is_pending(c, g, key, p.machine)))
+	if (verdict.err != OK && !verdict.holder &&
+	    saga_is_answer(&p.request) && start_is_pending(c, g, &as_sent)) {
+		struct open_search s = { .core = c,
+					 .matches = is_rival_early_answer,
+					 .rq = &as_sent.request,
+					 .machine = p.machine };
+		const struct gtx *holder;
+
+		if (find_by_business_key(&s, &holder) != OK)
+			return E_NOMEM;
+		verdict = (struct answer){ .err = OK };
+		if (holder)
+			verdict = (struct answer){
+				.err = E_CONFLICT,
+				.holder = holder->party.number,
+				.what = describe_hold(c, &p.request, holder)
+			};
+	}
+	if (verdict.err != OK)
 		return refuse_registration(c, g, rq, &verdict);
 	*participant = encode_sender(&c->fx, &sender);
 	return fx_ok(&c->fx) ? OK : E_NOMEM;
@@ -252,8 +527,7 @@ static int settle_delivery(struct core *c, const struct reply *reply)
 				      b->job.lane->resource->name,
 				      b->application_data, &why) != OK)
 			return E_NOMEM;
-		may_pass = start_is_pending(c, NULL, p.request.business_key,
-					    p.machine);
+		may_pass = start_is_pending(c, NULL, &p);
 	}
 	done.status =
 		may_pass ? BRANCH_COMMIT_RETRYABLE : BRANCH_COMMIT_UNRETRYABLE;

@@ -7,6 +7,7 @@
 #include "tc/core/rows.h"
 #include "tc/core/sagas/saga_ask.h"
 #include "tc/core/sagas/saga_call.h"
+#include "tc/core/sagas/saga_delivery.h"
 #include "tc/core/sagas/saga_find.h"
 
 #define RESULT_SHOWN 200 /* bytes of it in the history */
@@ -81,10 +82,17 @@ static int refuse_step_answer(struct core *c, const struct request *rq,
 	return request_refuse(c, rq, g, err, (const char *)what.data);
 }
 
+int saga_try_answer(struct core *c, const struct request *rq, struct gtx *g)
+{
+	struct saga_event e = event_of(rq);
+
+	return saga_run_step(c, g, &e);
+}
+
 int saga_take_answer(struct core *c, const struct request *rq, struct gtx *g)
 {
 	const char *bad = bad_answer(c, rq);
-	struct saga_event e = event_of(rq);
+	const struct gtx *holder = NULL;
 	uint32_t task;
 	int rc;
 
@@ -99,7 +107,11 @@ int saga_take_answer(struct core *c, const struct request *rq, struct gtx *g)
 			"this answer may be meant for a completed saga with the same business key, so it was not applied: specify the machine");
 	if (rc != OK)
 		return rc;
-	rc = saga_run_step(c, g, &e);
+	rc = saga_try_answer(c, rq, g);
+	if (rc == OK && !c->sagas->turn.repeated)
+		rc = saga_answer_holder(c, rq, g, &holder);
+	if (rc == OK && holder)
+		return saga_refuse_held(c, rq, g, holder);
 	if (rc == E_NOTFOUND || rc == E_STATE || rc == E_INVALID ||
 	    rc == E_LIMIT)
 		return refuse_step_answer(c, rq, g, rc);

@@ -10,6 +10,9 @@
 
 MUST_CHECK int saga_take_answer(struct core *c, const struct request *rq,
 				struct gtx *g);
+/* saga_run_step() with this answer. The step is not taken unless it is staged. */
+MUST_CHECK int saga_try_answer(struct core *c, const struct request *rq,
+			       struct gtx *g);
 
 /* OK or E_NOMEM, and then there is nothing to be freed. */
 MUST_CHECK int saga_waits_of(struct core *c, const struct saga_turn *turn,

@@ -710,7 +710,7 @@ void identity_lock_prefix(struct identity *id, char out[INSTANCE_TEXT_MAX])
 int identity_admit(struct identity *id, struct db *app, struct buf *why)
 {
 	struct sighting s = last_sighting(id);
-	struct instance theirs = { 0 };
+	struct instance theirs = { .id = 0 };
 	int rc = OK;
 
 	if (id->dialect == DIALECT_SQLITE ||

@@ -72,9 +72,9 @@ static inline void rig_start(struct relay_rig *r, const char *section,
 	fake_start(&r->fake);
 	memcpy(r->file, "/tmp/treaty-relay-XXXXXX", 25);
 	fd = mkstemp(r->file);
-	assert_true(fd >= 0);
+	REQUIRE(fd >= 0);
 	f = fdopen(fd, "w");
-	assert_non_null(f);
+	REQUIRE(f);
 	(void)fprintf(f, "address = %s\n%s", r->fake.address, section);
 	assert_int_equal(fclose(f), 0);
 	rig_reload(r);

@@ -41,7 +41,7 @@ void proxy_side_open_coordinator(struct proxy_side *s)
 {
 	struct treaty_options o;
 
-	*s = (struct proxy_side){ 0 };
+	*s = (struct proxy_side){ .dsn = NULL };
 	buf_init(&s->undone, &mem_heap);
 	REQUIRE(treatyd_start(&s->treatyd, "--lazy=1ms", NULL));
 	treaty_options_init(&o, sizeof o);

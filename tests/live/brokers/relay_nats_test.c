@@ -37,7 +37,7 @@ static void write_file(const char *path, const char *fmt, ...)
 	FILE *f = fopen(path, "we");
 	va_list args;
 
-	assert_non_null(f);
+	REQUIRE(f);
 	va_start(args, fmt);
 	(void)vfprintf(f, fmt, args);
 	va_end(args);

@@ -226,6 +226,7 @@ static void roll_back_tables(const char *letters, const char *const tables[])
 			const size_t n = rq.n_lock_keys++,
 				     len = strcspn(at, " ");
 
+			REQUIRE(n < ARRAY_LEN(keys));
 			buf_init(&text[n], &mem_heap);
 			lock_key_begin(
 				&text[n], rq.resource,

@@ -115,12 +115,11 @@ static bool hear(struct hub *h, FILE *in)
 	if (sscanf(line, "HPUB %199s %199s %zu %zu", subject, reply, &headers,
 		   &total) != 4)
 		return true;
-	assert_true(headers < sizeof h->headers &&
-		    total - headers < sizeof h->payload);
-	assert_int_equal(fread(h->headers, 1, headers, in), headers);
+	REQUIRE(headers < sizeof h->headers &&
+		total - headers < sizeof h->payload);
+	REQUIRE(fread(h->headers, 1, headers, in) == headers);
 	h->headers[headers] = '\0';
-	assert_int_equal(fread(h->payload, 1, total - headers, in),
-			 total - headers);
+	REQUIRE(fread(h->payload, 1, total - headers, in) == total - headers);
 	h->payload[total - headers] = '\0';
 	return fgets(line, sizeof line, in) && published(h, subject, reply);
 }
@@ -130,9 +129,10 @@ static void *serve(void *ctx)
 	struct hub *h = ctx;
 
 	while ((h->peer = accept(h->listener, NULL, NULL)) >= 0) {
-		FILE *in = fdopen(dup(h->peer), "r");
+		const int copy = dup(h->peer);
+		FILE *in = copy >= 0 ? fdopen(copy, "r") : NULL;
 
-		assert_non_null(in);
+		REQUIRE(in);
 		(void)dprintf(
 			h->peer,
 			"INFO {\"server_id\":\"x\",\"version\":\"2.9.10\",\"proto\":1,"
@@ -153,6 +153,7 @@ static void hub_start(struct hub *h)
 	socklen_t len = sizeof here;
 
 	h->listener = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+	REQUIRE(h->listener >= 0);
 	assert_int_equal(bind(h->listener, (struct sockaddr *)&here, len), 0);
 	assert_int_equal(listen(h->listener, 4), 0);
 	assert_int_equal(

@@ -95,8 +95,6 @@ def timeout_takes_a_hooked_connection_too(s: Service) -> None:
 
 def cancel_running_statement(s: Service, barrier: str) -> None:
     """PostgreSQL does not notice a closed socket during a statement, so the session would keep its locks."""
-    if s.language == "typescript":  # its drivers have no such call; the connection keeps its place in the pool
-        return
     statement = f"SELECT pg_sleep({10 * LIMIT_S}) AS n{unique()}"
     running = f"SELECT pid FROM pg_stat_activity WHERE state = 'active' AND query LIKE '%{statement[-33:]}%'"
 

@@ -8,10 +8,11 @@ export interface Statements {
 	claim?: string;
 	/**
 	 * Returns one statement for all inserts of a call, which takes trans_type, gid, branch_id and op. With `claims` it also
-	 * does the work of `claim`, whose argument comes last. `fenced` is the other operation whose row the call takes.
+	 * does the work of `claim`, whose argument comes next. With `limits`, a time follows, after which the server cancels
+	 * each later statement of the transaction. `fenced` is the other operation whose row the call takes.
 	 * The result is `busy`, `cancel` or `own` for a row that was taken, or else the own row's id, with ` fenced` if that other row was free.
 	 */
-	enter?(isConfirm: boolean, fenced: string | undefined, claims: boolean): string;
+	enter?(isConfirm: boolean, fenced: string | undefined, claims: boolean, limits: boolean): string;
 	/** MySQL has no lock like `claim`'s, and a second is its shortest wait. */
 	lockWait?: { shorten: string; restore: string };
 	insert: string;
@@ -41,6 +42,10 @@ const RESULT_KEY_COLUMNS =
 const FLUSHED_NOW =
 	"CASE WHEN current_setting('synchronous_commit') <> 'off' THEN now()" +
 	" WHEN set_config('synchronous_commit', 'on', true) = 'on' THEN now() END";
+/** node-pg cannot cancel a statement, which would keep its connection from the pool. A shorter limit stays. */
+const LIMITED =
+	"CASE WHEN current_setting('statement_timeout')::interval BETWEEN '1ms' AND $6::text::interval THEN true" +
+	" ELSE set_config('statement_timeout', $6::text, true) <> '' END";
 
 export function postgresqlStatements(table: string): Statements {
 	const results = `${table}_result`;
@@ -52,12 +57,12 @@ export function postgresqlStatements(table: string): Statements {
 	return {
 		selectTable: `SELECT 1 WHERE to_regclass(${table.includes('.') ? "'" : "quote_ident(current_schema()) || '."}${table}') IS NOT NULL`,
 		claim: `SELECT 1 WHERE ${lock('$1')}`,
-		enter(isConfirm, fenced, claims) {
+		enter(isConfirm, fenced, claims, limits) {
 			// clients/README.md says why it has one INSERT.
 			const fence = fenced ? [`'${fenced}'`] : [];
 			const ops = isConfirm ? ["'cancel'", '$4::text', ...fence] : [...fence, '$4::text'];
 			const ownId = '(SELECT id::text FROM added WHERE op = $4::text)';
-			return `WITH claimed AS (SELECT${claims ? ` WHERE ${lock('$5')}` : ''}),
+			return `WITH claimed AS (SELECT${claims ? ` WHERE ${lock('$5')}` : ''}${limits ? ` AND ${LIMITED}` : ''}),
 				added AS (INSERT INTO ${table} ${COLUMNS} SELECT $1::text, $2::text, $3::text, op, '01', $4::text, ${FLUSHED_NOW}, now()
 					FROM claimed, (VALUES (${ops.join('), (')})) v (op)
 					ON CONFLICT (${KEY}) DO NOTHING RETURNING id, op)

@@ -139,6 +139,8 @@ export class BarrierTransaction<Connection> {
 	readonly conflicts = new NotedFailures();
 	/** The id of the operation's row, until the work has succeeded. A concurrent duplicate's row has another id. */
 	#rowId: string | undefined;
+	/** The statement timeout that `enterAlone()` sets, if any. */
+	#limits: string[] = [];
 
 	constructor(
 		private readonly session: Session<Connection>,
@@ -179,8 +181,12 @@ export class BarrierTransaction<Connection> {
 		return inserted;
 	}
 
-	/** Is `enter()`, but throws InProgressError instead of waiting for the same call in another process. */
-	enterAlone(requireTry = false): Promise<Verdict> {
+	/**
+	 * Is `enter()`, but throws InProgressError instead of waiting for the same call in another process.
+	 * On PostgreSQL, no later statement of the transaction runs longer than `timeoutMs`.
+	 */
+	enterAlone(requireTry = false, timeoutMs?: number): Promise<Verdict> {
+		this.#limits = timeoutMs === undefined ? [] : [`${timeoutMs}ms`];
 		return this.sql.enter ? this.enter(requireTry, true) : this.claim(() => this.enter(requireTry));
 	}
 
@@ -202,8 +208,9 @@ export class BarrierTransaction<Connection> {
 	async #insertRows(origin: string | undefined, claims: boolean): Promise<{ taken?: string; fenced?: boolean }> {
 		const { transType, gid, branchId, op } = this.key;
 		if (this.sql.enter && (claims || origin !== undefined || op === 'confirm')) {
-			const values = [transType, gid, branchId, op, ...(claims ? [workKey(this.key)] : [])];
-			const { value } = await this.session.query(this.sql.enter(op === 'confirm', origin, claims), values);
+			const values = [transType, gid, branchId, op, ...(claims ? [workKey(this.key), ...this.#limits] : [])];
+			const text = this.sql.enter(op === 'confirm', origin, claims, values.length > 5);
+			const { value } = await this.session.query(text, values);
 			const [result, fenced] = String(value).split(' ');
 			if (result === 'busy') throw new InProgressError();
 			if (result === 'own' || result === 'cancel') return { taken: result === 'own' ? op : result };

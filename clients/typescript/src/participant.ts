@@ -277,7 +277,7 @@ export function participant<Connection, Data = unknown>(
 						work(tx.connection, data, { ...key, key: idempotencyKey(key), request, signal }),
 					)) ?? {},
 				);
-			switch (await tx.enterAlone(requireTry)) {
+			switch (await tx.enterAlone(requireTry, timeoutOf(request))) {
 				case 'suspended':
 					throw new RefusedError(
 						'suspended',

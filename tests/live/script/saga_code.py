@@ -208,6 +208,7 @@ def only_an_answer_that_the_code_cannot_read_can_be_corrected() -> None:
         same(answer(xid, first), 200)
         until("the function fails", lambda xid=xid: tc.api("sagas/" + xid)["last_error"])
         same(status_of(f"sagas/{xid}/skip", {"reason": "test"}), 409)
+        same("saga complete" in tc.cli("tx", "show", xid), first == "unreadable")
     same(answer(runs["outage"], 20), 409)
     tc.api(f"sagas/{runs['outage']}/skip", {"reason": "test", "result": 20})
     same([answer(runs["unreadable"], result) for result in ("unreadable", 20)], [200, 200])
@@ -217,6 +218,22 @@ def only_an_answer_that_the_code_cannot_read_can_be_corrected() -> None:
         tc.api(f"sagas/{xid}/complete", {"step": "gate"})
         ended(xid, "Rollbacked")
         same(undone(xid), [{"kind": "undoable_wait", "name": "paid", "result": 20}])
+
+
+def an_answer_that_commits_too_late_is_repaired_by_hand() -> None:
+    saga = start(plan("wait", "paid"), DONE)
+    reaches(saga, "awaiting")
+    xid = tc.begin()
+    tc.api(f"transactions/{xid}/branches", {"mode": "MSG", "to": "sagas:complete", "data": {"xid": saga, "step": "paid"}})
+    tc.api(f"sagas/{saga}/compensate", {"reason": "test"})
+    ended(saga, "Rollbacked")
+    tc.api(f"transactions/{xid}/commit", {})
+    until("the dead letter", lambda: "repair the data by hand" in tc.cli("tx", "show", xid))
+    advice = tc.cli("tx", "show", xid).partition("suggested actions")[2]
+    same([words in advice for words in ("tx give-up", "message replay", "tx retry")], [True, False, False])
+    branch = tc.api("transactions/" + xid)["branches"][0]["id"]
+    tc.cli("tx", "give-up", xid, "--branch", str(branch), "--reason", "refunded", "--yes")
+    same(tc.outcome(xid), "Committed")
 
 
 def a_webhook_never_answers_another_saga_of_its_order() -> None:
@@ -422,6 +439,7 @@ CASES = (
     an_early_refusal_stops_the_point_of_no_return,
     a_wait_can_be_repeated_until_it_has_an_answer,
     only_an_answer_that_the_code_cannot_read_can_be_corrected,
+    an_answer_that_commits_too_late_is_repaired_by_hand,
     a_webhook_never_answers_another_saga_of_its_order,
     options_and_the_version_survive_kill_9,
     a_repeated_name_without_an_argument_is_noted_once,

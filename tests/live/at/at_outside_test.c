@@ -405,6 +405,28 @@ static struct treaty_tx *begin_buying(bool ordered)
 	return tx;
 }
 
+/* A try that follows a rollback by less than treatyd takes to answer gets a conflict, as for `retry`. */
+static struct treaty_tx *buy(bool ordered, const char *change)
+{
+	const uint64_t until_ms = clock_ms() + LONG_MS;
+
+	for (;;) {
+		struct treaty_tx *tx = begin_buying(ordered);
+		int rc;
+
+		n_calls = 0;
+		if (change)
+			must_run(&other, change);
+		rc = treaty_tcc_try(handle, "careless", NULL, NULL);
+		if (rc == TREATY_OK)
+			return tx;
+		assert_int_equal(rc, TREATY_E_CONFLICT);
+		assert_true(clock_ms() < until_ms);
+		roll_back(tx);
+		clock_sleep_ms(HOLDING_MS);
+	}
+}
+
 static void test_a_try_and_a_cancel_read_a_row_of_their_own_transaction(
 	void **state)
 {
@@ -412,15 +434,11 @@ static void test_a_try_and_a_cancel_read_a_row_of_their_own_transaction(
 	for (kind = PG; kind < KINDS; kind++) {
 		open_database();
 		for (int ordered = 0; ordered <= 1; ordered++) {
-			struct treaty_tx *tx = begin_buying(ordered);
+			struct treaty_tx *tx;
 
 			participant_read =
 				ordered ? "SELECT max(n) FROM pen" : READ;
-			n_calls = 0;
-			must_run(&other, CREDIT);
-			assert_int_equal(
-				treaty_tcc_try(handle, "careless", NULL, NULL),
-				TREATY_OK);
+			tx = buy(ordered, CREDIT);
 			assert_int_equal(seen, 1000);
 			seen = 0;
 			roll_back(tx);
@@ -450,9 +468,7 @@ static void test_a_swallowed_conflict_repeats_the_call(void **state)
 		roll_back(tx);
 		roll_back(holder);
 
-		tx = begin_buying(false);
-		assert_int_equal(treaty_tcc_try(handle, "careless", NULL, NULL),
-				 TREATY_OK);
+		tx = buy(false, NULL);
 		treaty_unbind(handle);
 		holder = hold(CREDIT);
 		n_calls = 0;

@@ -234,6 +234,8 @@ def test_a_caught_error_waits_for_the_holder_that_caused_it(w):
     cases.append(("INSERT INTO payment VALUES (7, 4, 'b', 7)", MANY + "INSERT INTO payment VALUES (7)", "23505"))
     for is_native in False, True:
         db = shop(w, is_native)
+        rival, session = (each.sql("SELECT pg_backend_pid()") for each in (db.rival, db.session))
+        meets = f"SELECT 1 WHERE {rival} = ANY (pg_blocking_pids({session}))"
         for write, text, state in cases:
             if "withdrawal VALUES" in text:  # its lock waits by itself
                 continue
@@ -246,7 +248,7 @@ def test_a_caught_error_waits_for_the_holder_that_caused_it(w):
                 db.rival.sql("SET CONSTRAINTS ALL IMMEDIATE")
                 future = threads.submit(call_catcher, db, is_native)
                 what = f"{text} before a {ending}, extension: {is_native}"
-                until(f"{what} meets the write", lambda: db.root.sql("SELECT 1 FROM pg_locks WHERE NOT granted"))  # noqa: B023
+                until(f"{what} meets the write", lambda: db.root.sql(meets))  # noqa: B023
                 db.rival.sql(f"SELECT treaty_at.close_branch('{holder}', 10000, 0, true); COMMIT")
                 waits = "SELECT 1 FROM pg_locks WHERE classid = treaty_at.awaited_holder_lock()"
                 until(f"{what} goes on", lambda: future.done() or db.root.sql(waits))  # noqa: B023

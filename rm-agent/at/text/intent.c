@@ -58,17 +58,20 @@ static bool starts_body(const struct lexer *l, const struct statement_words *s,
 
 /* Whether a call of the application's function can begin with last[0]. */
 static bool may_name_own_function(const struct lexer *l,
-				  const struct token last[2])
+				  const struct token last[3])
 {
+	if (last[1].kind == T_DOT)
+		return l->dialect != SQL_POSTGRES ||
+		       !bytes_is_nocase(text_of_token(l, last[2]),
+					"pg_catalog");
 	if (last[0].kind != T_WORD)
 		return last[0].kind == T_NAME;
-	return last[1].kind == T_DOT ||
-	       !(word_reserved(last[0].word, l->dialect) ||
+	return !(word_reserved(last[0].word, l->dialect) ||
 		 sql_is_common_function(l->dialect, text_of_token(l, last[0])));
 }
 
 static void note_token(const struct lexer *l, struct statement_words *s,
-		       const struct token last[2], struct token t)
+		       const struct token last[3], struct token t)
 {
 	s->has_parenthesis |= t.kind == T_LEFT;
 	s->calls_own = s->calls_own ||
@@ -93,7 +96,7 @@ static struct statement_words read_words(struct lexer *l, struct token *t,
 {
 	struct statement_words s = { .head = { t->word },
 				     .names_table = t->word == W_TABLE };
-	struct token last[2] = { *t };
+	struct token last[3] = { *t };
 	size_t depth = 0;
 
 	whole |=
@@ -121,6 +124,7 @@ static struct statement_words read_words(struct lexer *l, struct token *t,
 		depth -= t->kind == T_RIGHT && depth > 0;
 		s.has_to |= depth == 0 && t->word == W_TO;
 		s.has_body |= depth == 0 && starts_body(l, &s, t->word);
+		last[2] = last[1];
 		last[1] = last[0];
 		last[0] = *t;
 	}

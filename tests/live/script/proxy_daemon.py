@@ -230,9 +230,9 @@ def certificate(name):
 
 
 def tls_is_verified_on_both_sides():
-    """A lax proxy with a certificate stands for a server with TLS."""
+    """A proxy that only copies bytes, with a certificate, stands for a server with TLS."""
     (cert, key), (other, other_key) = certificate("server"), certificate("other")
-    server = w.proxy("--strict=no", "--tls-cert-file", cert, "--tls-key-file", key, "--require-tls")
+    server = w.proxy("--strict=no", "--wait-keys=no", "--tls-cert-file", cert, "--tls-key-file", key, "--require-tls")
     pg, my = (server.dsn[kind] for kind in KINDS)
     for dsn in (pg + "?sslmode=disable", my):
         done = subprocess.run(
@@ -269,7 +269,7 @@ def tls_is_verified_on_both_sides():
 def the_proxy_trusts_the_same_servers_as_libpq() -> None:
     """psql is the oracle, for each source of the parameters and each change of the CA file."""
     (cert, key), (other, _) = certificate("server"), certificate("other")
-    server = w.proxy("--strict=no", "--tls-cert-file", cert, "--tls-key-file", key)
+    server = w.proxy("--strict=no", "--wait-keys=no", "--tls-cert-file", cert, "--tls-key-file", key)
     pg, my = (server.dsn[kind] for kind in KINDS)
     ca = write_file("ca", Path(other).read_text())
     services = write_file(

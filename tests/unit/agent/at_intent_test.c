@@ -130,12 +130,33 @@ static void test_work_after_the_end_of_a_transaction_is_noticed(void **state)
 	check(examples, ARRAY_LEN(examples), INTENT_GOES_ON);
 }
 
+static void test_only_code_that_may_write_is_noticed(void **state)
+{
+	static const struct intent_example examples[] = {
+		{ 0, true, "SELECT pay(1)" },
+		{ 0, true, "SELECT n FROM t WHERE shop.count(n) > 0" },
+		{ 0, true, "SELECT 1; EXECUTE w" },
+		{ 0, false,
+		  "SELECT count(*), max(n) FROM t WHERE n IN (1, 2)" },
+		{ 0, false, "SELECT 'pay(1)'" },
+		{ DIALECT_POSTGRES, true, "DO 'BEGIN END'" },
+		{ DIALECT_POSTGRES, false,
+		  "SELECT pg_catalog.to_regclass('t')" },
+		{ DIALECT_MYSQL, true, "SET @n = `pay`(1)" },
+		{ DIALECT_MYSQL, false, "DO 1" },
+	};
+
+	(void)state;
+	check(examples, ARRAY_LEN(examples), INTENT_RUNS_CODE);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_the_packages_cases_have_the_same_answers),
 		cmocka_unit_test(test_writes_are_found_in_each_dialect),
 		cmocka_unit_test(test_a_connection_check_is_no_read),
+		cmocka_unit_test(test_only_code_that_may_write_is_noticed),
 		cmocka_unit_test(
 			test_work_after_the_end_of_a_transaction_is_noticed),
 	};

@@ -251,23 +251,32 @@ static void test_the_isolation_level_can_be_set_in_an_xid(void **state)
 	assert_int_equal(sum(w), 0);
 }
 
-static void test_a_statement_prepared_again_without_an_xid_is_refused(
-	void **state)
+static void test_a_statement_prepared_again_unseen_is_refused(void **state)
 {
 	struct gate_world *w = *state;
 	struct treaty_tx *tx = begin_global();
 
-	/* A strict proxy sees the second text, and can undo it. */
 	disconnect(w, w->client);
 	w->client = proxied_connect(&w->lax, w->dialect, w->dsn);
 	set_xid(w, w->client, tx);
 	RUN(w, "PREPARE s FROM 'UPDATE pen SET n = 1'");
 	set_xid(w, w->client, NULL);
-	RUN(w, "PREPARE s FROM 'UPDATE pen SET n = 2'");
+	RUN(w,
+	    "CREATE PROCEDURE again() PREPARE s FROM 'UPDATE pen SET n = 3'");
+	RUN(w, "CALL again()");
 	set_xid(w, w->client, tx);
 	EXPECT(w, "EXECUTE s", "0A000");
 	assert_int_equal(sum(w), 0);
+
+	/* The proxy sees this text, and can undo it. */
+	set_xid(w, w->client, NULL);
+	RUN(w, "DROP PROCEDURE again");
+	RUN(w, "PREPARE s FROM 'UPDATE pen SET n = 2 WHERE id = 1'");
+	set_xid(w, w->client, tx);
+	RUN(w, "EXECUTE s");
+	assert_int_equal(sum(w), 2);
 	roll_back_global(tx);
+	assert_int_equal(sum(w), 0);
 }
 
 static void test_a_row_has_one_lock_from_every_default_database(void **state)
@@ -364,8 +373,7 @@ int main(void)
 		ON_BOTH(test_a_conflict_leaves_no_half_to_commit),
 		ON_BOTH(test_a_database_without_phase_two_takes_no_write),
 		ON(on_pg, test_the_isolation_level_can_be_set_in_an_xid),
-		ON(on_my,
-		   test_a_statement_prepared_again_without_an_xid_is_refused),
+		ON(on_my, test_a_statement_prepared_again_unseen_is_refused),
 		ON(on_my, test_a_row_has_one_lock_from_every_default_database),
 	};
 	struct treaty_options o;

@@ -685,11 +685,10 @@ def saga_starts_and_is_answered_only_with_the_commit(s: Service) -> None:
 @case
 def saga_takes_one_of_two_rival_answers_and_retry_outlasts_the_other(s: Service) -> None:
     definition = {"name": "order", "steps": [{"name": "confirmed", "wait_for_answer_ms": 600000}]}
-    key = unique()
-    saga = s.tc.api("sagas", {"definition": definition, "business_key": key})["xid"]
+    saga = s.tc.api("sagas", {"definition": definition})["xid"]
     rival = s.tc.begin()
     s.run({"do": "on_commit", "name": "refuse", "xid": saga, "data": ANSWER}, xid=rival)
-    complete = {"do": "on_commit", "name": "complete", "business_key": key, "data": ANSWER}
+    complete = {"do": "on_commit", "name": "complete", "xid": saga, "data": ANSWER}
     s.run(block(complete), error="conflict")
     attempts = iter([lambda: None, lambda: s.tc.decide(rival, "rollback")])
     results = s.run(block(s.meanwhile(lambda _: next(attempts)()), complete, attempts=2))

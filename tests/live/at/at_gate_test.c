@@ -261,16 +261,15 @@ static void test_a_statement_prepared_again_unseen_is_refused(void **state)
 	set_xid(w, w->client, tx);
 	RUN(w, "PREPARE s FROM 'UPDATE pen SET n = 1'");
 	set_xid(w, w->client, NULL);
-	RUN(w,
-	    "CREATE PROCEDURE again() PREPARE s FROM 'UPDATE pen SET n = 3'");
-	RUN(w, "CALL again()");
+	RUN(w, "LOCK TABLES pen WRITE"); /* the engine sees nothing meanwhile */
+	RUN(w, "PREPARE s FROM 'UPDATE pen SET n = 3'");
+	RUN(w, "UNLOCK TABLES");
 	set_xid(w, w->client, tx);
 	EXPECT(w, "EXECUTE s", "0A000");
 	assert_int_equal(sum(w), 0);
 
 	/* The proxy sees this text, and can undo it. */
 	set_xid(w, w->client, NULL);
-	RUN(w, "DROP PROCEDURE again");
 	RUN(w, "PREPARE s FROM 'UPDATE pen SET n = 2 WHERE id = 1'");
 	set_xid(w, w->client, tx);
 	RUN(w, "EXECUTE s");

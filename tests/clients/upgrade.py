@@ -67,7 +67,8 @@ class Version:
 def build_versions(build):
     old = output(ROOT + "/tests/abi/release", COMMIT, timeout=3600)
     output("cmake", "--build", old + "/build", "--target", "treatyd", "treaty-proxy", "treaty_cli", timeout=3600)
-    return Version(old + "/build", old), Version(build, upgrade_packages(export(Path(ROOT, "build/upgrade"))))
+    released, upgraded = (export(Path(ROOT, "build", name)) for name in ("upgrade-from", "upgrade"))
+    return Version(old + "/build", released), Version(build, upgrade_packages(upgraded))
 
 
 def restart(process, program, port):

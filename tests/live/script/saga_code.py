@@ -224,7 +224,8 @@ def an_answer_that_commits_too_late_is_repaired_by_hand() -> None:
     saga = start(plan("wait", "paid"), DONE)
     reaches(saga, "awaiting")
     xid = tc.begin()
-    tc.api(f"transactions/{xid}/branches", {"mode": "MSG", "to": "sagas:complete", "data": {"xid": saga, "step": "paid"}})
+    answer = {"mode": "MSG", "to": "sagas:complete", "data": {"xid": saga, "step": "paid"}}
+    tc.api(f"transactions/{xid}/branches", answer)
     tc.api(f"sagas/{saga}/compensate", {"reason": "test"})
     ended(saga, "Rollbacked")
     tc.api(f"transactions/{xid}/commit", {})

@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 struct intent_example {
-	enum dialect dialect; /* 0: all */
+	unsigned dialect; /* an enum dialect, or 0 for all */
 	bool has;
 	const char *sql;
 };
@@ -38,7 +38,7 @@ static void test_the_packages_cases_have_the_same_answers(void **state)
 	size_t n = 0;
 
 	(void)state;
-	assert_non_null(file);
+	REQUIRE(file);
 	while (fgets(line, sizeof line, file)) {
 		char *bar = strstr(line, " | \"");
 		unsigned expected = 0, found;

@@ -12,6 +12,7 @@ import shlex
 import shutil
 import sys
 import tempfile
+from pathlib import Path
 
 import doc_page
 
@@ -30,6 +31,10 @@ def main(source, build, page, compiler, *flags):
             "PYTHONDONTWRITEBYTECODE": "",  # four processes import the same libraries
             "MAVEN_OPTS": "-XX:TieredStopAtLevel=1 -Djansi.noreset=true",
         }
+        text = Path(source, page).read_text()
+        if "(rehearsal.md)" in text:  # that page continues it
+            text += Path(source, "docs/guides/rehearsal.md").read_text()
+            Path(page := folder + "/guide.md").write_text(text)
         return doc_page.check_with_servers(source, build, page, 17, variables, guide=True)
 
 

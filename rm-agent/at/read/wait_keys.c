@@ -216,13 +216,15 @@ static int await_without_session(struct at_wait *wait, uint64_t max_ms,
 }
 
 /* The answer to a wait may have lain unread while the session slept, and then makes an undo look
- * younger than it is. Each age that treatyd has reported since the keys were free is a lower bound. */
+ * younger than it is. Each age that treatyd has reported since the keys were free is a lower bound.
+ * A global transaction does not ask again, which would open the gate that guards its next attempt. */
 static void refresh_undo_age(struct at_wait *wait)
 {
 	struct at_wait again = *wait;
 	struct agent_conflict c = { 0 };
 
-	if (wait->has_slept && check_kept_keys(&again, 0, &c) == OK &&
+	if (wait->at->is_guarded && wait->has_slept &&
+	    check_kept_keys(&again, 0, &c) == OK &&
 	    again.undo_age_us > wait->undo_age_us)
 		wait->undo_age_us = again.undo_age_us;
 }

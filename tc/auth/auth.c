@@ -107,7 +107,8 @@ int auth_bearer(struct auth *a, struct bytes text, uint64_t wall_ms,
 		return E_DENIED;
 	*out = (struct actor){ .kind = ACTOR_TOKEN,
 			       .scopes = e->token.scopes,
-			       .name = e->token.label };
+			       .name = e->token.label,
+			       .inherited_grant = e->token.inherited_grant };
 	if (entry)
 		*entry = e;
 	return OK;

@@ -1,7 +1,7 @@
 #include "tc/auth/role.h"
 
 #define MAY(action) (1u << ACTION_##action)
-#define READS       (MAY(READ) | MAY(STATUS))
+#define READS       (MAY(READ) | MAY(STATUS) | MAY(METRICS))
 
 static const unsigned anybody = MAY(PROBE);
 
@@ -22,6 +22,8 @@ static const struct {
 	{ SCOPE_ADMIN, "admin",
 	  READS | MAY(SERVE) | MAY(OPERATE) | MAY(ADMINISTER) },
 	{ SCOPE_SERVICE, "service", MAY(STATUS) | MAY(SERVE) },
+	{ SCOPE_METRICS, "metrics", MAY(METRICS) },
+	{ SCOPE_BACKOFFICE, "backoffice", MAY(STATUS) | MAY(SERVE) },
 };
 
 static unsigned token_may(unsigned held)
@@ -109,6 +111,7 @@ const char *auth_action_name(int action)
 		[ACTION_SERVE] = "serve",
 		[ACTION_OPERATE] = "operate",
 		[ACTION_ADMINISTER] = "administer",
+		[ACTION_METRICS] = "metrics",
 	};
 
 	return action >= 0 && action < ACTIONS ? names[action] : "unknown";

@@ -13,6 +13,7 @@
  *    of them may; it never has its maker's role.
  *  - ACTION_SERVE is what programs do with their own transactions. Who
  *    operates may do it too: who can force a commit gains nothing by it.
+ *    The core decides whose transaction it is (tc/core/parts/owner.h).
  *
  * Pure.
  */
@@ -32,17 +33,22 @@ enum scope {
 	SCOPE_OPERATE = 2,
 	SCOPE_ADMIN = 4,
 	SCOPE_SERVICE = 8,
-	SCOPES_ALL = 15,
+	SCOPE_METRICS = 16,
+	SCOPE_BACKOFFICE = 32, /* as service, for the work of every owner */
+	SCOPES_ALL = 63,
+	/* That release takes a stored token with any other scope for damage. */
+	SCOPES_OF_0_9_0 = 15,
 };
 
 enum auth_action {
 	ACTION_PROBE,      /* is it alive, does it take work; to log in */
 	ACTION_OWN,        /* who am I; one's own session, password */
-	ACTION_READ,       /* transactions, locks, agents, metrics */
+	ACTION_READ,       /* transactions, locks, agents */
 	ACTION_STATUS,     /* one transaction that one can name */
 	ACTION_SERVE,      /* begin, register, report, decide, send, start */
 	ACTION_OPERATE,    /* what changes other people's transactions */
 	ACTION_ADMINISTER, /* users, tokens, keys, the audit log, settings */
+	ACTION_METRICS,    /* /metrics, which has no data */
 	ACTIONS,           /* how many */
 };
 
@@ -62,6 +68,7 @@ struct actor {
 	enum role role;
 	unsigned scopes; /* bits of enum scope */
 	struct bytes name;
+	bool inherited_grant; /* of its token; see api_token.h */
 };
 
 bool auth_allows(const struct actor *who, enum auth_action action);
@@ -70,7 +77,9 @@ bool auth_allows(const struct actor *who, enum auth_action action);
 const char *role_name(int role);
 MUST_CHECK int role_parse(struct bytes text, enum role *out); /* E_INVALID */
 
-/* "read", "operate", "admin", "service"; NULL if it is not one scope. */
+#define SCOPE_NAMES "service, backoffice, metrics, read, operate or admin"
+
+/* One of SCOPE_NAMES; NULL if it is not one scope. */
 const char *scope_name(unsigned scope);
 MUST_CHECK int scope_parse(struct bytes text, unsigned *out); /* E_INVALID */
 

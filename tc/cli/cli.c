@@ -80,6 +80,7 @@ static const struct {
 	{ "user", "remove", command_user_remove },
 	{ "token", "list", command_token_list },
 	{ "token", "create", command_token_create },
+	{ "token", "set", command_token_set },
 	{ "token", "revoke", command_token_revoke },
 	{ "key", "list", command_key_list },
 	{ "key", "create", command_key_create },

@@ -14,7 +14,8 @@ typedef int command_fn(struct cli *c, int argc, char **argv);
 command_fn command_agent_list, command_agent_show;
 
 /* command/api_token.c */
-command_fn command_token_list, command_token_create, command_token_revoke;
+command_fn command_token_list, command_token_create, command_token_set,
+	command_token_revoke;
 
 /* command/at_check.c */
 command_fn command_at_check;

@@ -26,7 +26,7 @@ const struct http_route http_routes[] = {
 	  .here = true },
 	{ "GET", "/readyz?", true, ACTION_PROBE, .serve = http_ready,
 	  .here = true },
-	{ "GET", "/metrics?", true, ACTION_READ, .serve = http_metrics,
+	{ "GET", "/metrics?", true, ACTION_METRICS, .serve = http_metrics,
 	  .here = true },
 	{ "GET", "/api/v1/group", false, ACTION_READ, .serve = http_group,
 	  .here = true },
@@ -152,6 +152,8 @@ const struct http_route http_routes[] = {
 	  .serve = http_token_list },
 	{ "POST", "/api/v1/tokens", false, ACTION_ADMINISTER,
 	  .serve = http_token_add },
+	{ "POST", "/api/v1/tokens/{}", false, ACTION_ADMINISTER,
+	  .serve = http_token_set },
 	{ "DELETE", "/api/v1/tokens/{}?", false, ACTION_ADMINISTER,
 	  .serve = http_token_drop },
 

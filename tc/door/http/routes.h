@@ -121,7 +121,7 @@ http_give_up_fn http_seata_watched;
 /* http/route/show.c */
 http_serve_fn http_show;
 /* http/route/token.c */
-http_serve_fn http_token_list, http_token_add, http_token_drop;
+http_serve_fn http_token_list, http_token_add, http_token_set, http_token_drop;
 /* http/route/topic.c */
 http_serve_fn http_subscribe, http_unsubscribe, http_topic_list;
 http_reply_fn http_topic_said;

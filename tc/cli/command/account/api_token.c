@@ -11,21 +11,23 @@
 #include <stdio.h>
 
 /*
- * treaty token list, create, revoke: tokens of programs that use the HTTP
+ * treaty token list, create, set, revoke: tokens of programs that use the HTTP
  * interface.
  */
 
-static struct bytes list_of(struct cli *c, const cJSON *list)
+static struct bytes scopes_of(struct cli *c, const cJSON *token)
 {
 	const cJSON *item;
 	struct buf b;
 
 	buf_init(&b, &c->arena.as_mem);
-	cJSON_ArrayForEach(item, list)
+	cJSON_ArrayForEach(item, json_member(token, "scopes"))
 	{
 		buf_put_text(&b, b.len ? " " : "");
 		buf_put(&b, bytes_of(cJSON_GetStringValue(item)));
 	}
+	if (json_flag(token, "inherited_grant"))
+		buf_put_text(&b, " (inherited grant)");
 	return buf_bytes(&b);
 }
 
@@ -52,7 +54,7 @@ static void print_tokens(struct cli *c, const cJSON *tokens)
 	{
 		table_cell(&t, json_string(token, "id"));
 		table_cell(&t, json_string(token, "label"));
-		table_cell(&t, list_of(c, json_member(token, "scopes")));
+		table_cell(&t, scopes_of(c, token));
 		table_expiry(&t, token);
 		table_cell(&t, when(token, "used_at"));
 		table_cell(&t, json_string(token, "created_by"));
@@ -106,8 +108,9 @@ static int put_order(struct buf *body, const struct order *o)
 	struct json j;
 
 	if (!o->scopes) {
-		complain("--scope is required: read, operate, admin or "
-			 "service, or a comma-separated list");
+		complain(
+			"--scope is required: service, backoffice, metrics, read, "
+			"operate or admin, or a comma-separated list");
 		return EXIT_USAGE;
 	}
 	if (o->expires && (!parse_span(o->expires, &ms) || ms == 0)) {
@@ -117,7 +120,8 @@ static int put_order(struct buf *body, const struct order *o)
 	}
 	json_init(&j, body);
 	json_object(&j, NULL);
-	json_text(&j, "label", bytes_of(o->label));
+	if (o->label)
+		json_text(&j, "label", bytes_of(o->label));
 	put_scopes(&j, o->scopes);
 	if (ms > 0)
 		json_number(&j, "expires_in_ms", ms);
@@ -190,6 +194,47 @@ int command_token_create(struct cli *c, int argc, char **argv)
 		rc = hand_out(c, &o, &answer);
 	if (answer.body.data)
 		explicit_bzero(answer.body.data, answer.body.len);
+	answer_free(&answer);
+	return rc;
+}
+
+int command_token_set(struct cli *c, int argc, char **argv)
+{
+	struct order o = { .label = NULL };
+	const struct option options[] = {
+		{ "scope", 0, &o.scopes, NULL },
+		{ "reason", 'r', &o.reason, NULL },
+	};
+	struct args a = { .argc = argc,
+			  .argv = argv,
+			  .lists = "scope",
+			  .options = options,
+			  .n_options = ARRAY_LEN(options),
+			  .words_min = 1,
+			  .words_max = 1 };
+	struct answer answer;
+	struct buf body;
+	struct url u;
+	int rc;
+
+	if (!args_begin(c, "token set", &a, &rc))
+		return rc;
+	buf_init(&body, &c->arena.as_mem);
+	rc = put_order(&body, &o);
+	if (rc != EXIT_OK)
+		return rc;
+	url_init(&u, c, "/api/v1/tokens");
+	url_segment(&u, a.words[0]);
+	rc = ask(c, &u, &body, &answer);
+	if (rc == EXIT_OK && c->json) {
+		answer_pass(c, &answer);
+	} else if (rc == EXIT_OK) {
+		buf_put_text(&c->out, "token ");
+		put_safe(&c->out, json_string(answer.json, "label"));
+		buf_put_text(&c->out, " now has the scopes: ");
+		put_safe(&c->out, scopes_of(c, answer.json));
+		buf_put_char(&c->out, '\n');
+	}
 	answer_free(&answer);
 	return rc;
 }

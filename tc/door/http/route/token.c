@@ -1,9 +1,11 @@
 #include "tc/door/http/routes.h"
 
+#include "tc/core/parts/document.h"
 #include "tc/door/http/accounts.h"
 #include "tc/door/http/authorize.h"
 #include "tc/door/http/body.h"
 #include "tc/door/http/query.h"
+#include "tc/door/http/reply.h"
 #include "tc/door/http/value.h"
 #include "tc/door/http/view.h"
 
@@ -12,12 +14,13 @@
  *
  *   GET    /api/v1/tokens
  *   POST   /api/v1/tokens        {"label","scopes","expires_in_ms","reason"}
+ *   POST   /api/v1/tokens/{id}   {"scopes","reason"}
  *   DELETE /api/v1/tokens/{id}?reason
  *
  * The token itself is answered once, when it is made.
  */
 
-#define TOKEN_SCOPES_MAX 4
+#define TOKEN_SCOPES_MAX 6
 
 struct new_token {
 	struct bytes label, scopes, reason;
@@ -38,6 +41,7 @@ static void put_token(struct json *j, uint64_t id,
 	json_id(j, "id", id);
 	json_text(j, "label", r->label);
 	keep_put_scopes(j, r->scopes);
+	json_bool(j, "inherited_grant", r->inherited_grant);
 	json_text(j, "created_by", r->created_by);
 	view_when(j, "created_at", r->created_wall_ms);
 	view_when(j, "expires_at", r->expires_wall_ms);
@@ -82,9 +86,7 @@ enum http_verdict http_token_list(const struct http_api *api,
 static bool read_scopes(struct http_call *call, struct http_answer *answer,
 			struct bytes list, unsigned *scopes)
 {
-	static const char want[] =
-		"a list of one or more of read, operate, admin, "
-		"service";
+	static const char want[] = "a list of one or more of " SCOPE_NAMES;
 	size_t n = 0;
 	struct bytes *items = body_items(call, answer, list, &n);
 
@@ -103,6 +105,45 @@ static bool read_scopes(struct http_call *call, struct http_answer *answer,
 		*scopes |= scope;
 	}
 	return true;
+}
+
+/* A node of 0.9.0 could not load the store with a newer scope, and so could not take over. */
+static bool cluster_knows_scopes(const struct http_api *api,
+				 struct http_call *call,
+				 struct http_answer *answer, unsigned scopes)
+{
+	struct bytes none, node;
+	struct json_walk nodes;
+	struct buf group;
+	size_t n = 0;
+
+	if (!api->port->group || !(scopes & ~(unsigned)SCOPES_OF_0_9_0))
+		return true;
+	buf_init(&group, &call->arena->as_mem);
+	api->port->group(api->port->ctx, &group);
+	if (buf_error(&group) != OK) {
+		(void)http_no_memory(answer);
+		return false;
+	}
+	json_walk_init(&nodes, json_member_of(buf_bytes(&group), "nodes"));
+	for (; json_walk(&nodes, &none, &node); n++) {
+		if (!bytes_equal(json_member_of(node, "version"),
+				 BYTES("\"0.9.0\"")) ||
+		    bytes_equal(json_member_of(node, "state"),
+				BYTES("\"stopped\"")))
+			continue;
+		node = json_member_of(node, "node");
+		http_problem(
+			answer, PROBLEM_WRONG_STATE,
+			"the node %.*s runs 0.9.0, which cannot open a store with the scope metrics or backoffice; nothing was done, so upgrade that node first",
+			SHORT(node));
+		return false;
+	}
+	if (n == 0)
+		http_problem(
+			answer, PROBLEM_STORE,
+			"the cluster's nodes could not be read, so it is unknown whether all of them know this scope; nothing was done, try again");
+	return n > 0;
 }
 
 static bool label_good(struct http_call *call, struct http_answer *answer,
@@ -174,7 +215,8 @@ enum http_verdict http_token_add(const struct http_api *api,
 	call->secret = true;
 	if (!body_read(call, answer, members, ARRAY_LEN(members), &n) ||
 	    !label_good(call, answer, n.label) ||
-	    !read_scopes(call, answer, n.scopes, &r.scopes))
+	    !read_scopes(call, answer, n.scopes, &r.scopes) ||
+	    !cluster_knows_scopes(api, call, answer, r.scopes))
 		return HTTP_ANSWERED;
 	r.label = n.label;
 	r.created_by = http_actor(call);
@@ -184,14 +226,79 @@ enum http_verdict http_token_add(const struct http_api *api,
 	return make(api, call, answer, &r, n.reason);
 }
 
-/* ---- away with it ---- */
+/* ---- one that is there ---- */
+
+/* The token that the path names. NULL: it is answered. */
+static const struct book_entry *find_token(const struct http_api *api,
+					   struct http_call *call,
+					   struct http_answer *answer)
+{
+	const struct book_entry *e = NULL;
+	uint64_t id;
+
+	if (http_number(call->vars[0], INT64_MAX, &id))
+		e = book_find(api->port->auth->book, BOOK_TOKEN, id);
+	if (!e)
+		http_problem(answer, PROBLEM_NO_TOKEN,
+			     "there is no token %.*s; GET /api/v1/tokens lists "
+			     "them",
+			     SHORT(call->vars[0]));
+	return e;
+}
+
+static const struct field set_members[] = {
+	FIELD(struct new_token, scopes, FIELD_LIST, true, TOKEN_SCOPES_MAX),
+	FIELD(struct new_token, reason, FIELD_TEXT, false, REASON_MAX),
+};
+
+enum http_verdict http_token_set(const struct http_api *api,
+				 struct http_call *call,
+				 struct http_answer *answer,
+				 struct request *request)
+{
+	struct new_token n = { .label = { 0 } };
+	const struct book_entry *e = find_token(api, call, answer);
+	struct api_token_record r;
+	struct audit audit;
+	struct buf body;
+	struct json j;
+	uint64_t id;
+	int rc;
+
+	(void)request;
+	if (!e)
+		return HTTP_ANSWERED;
+	id = e->id;
+	r = e->token;
+	r.scopes = 0;
+	r.inherited_grant = false;
+	if (!body_read(call, answer, set_members, ARRAY_LEN(set_members), &n) ||
+	    !read_scopes(call, answer, n.scopes, &r.scopes) ||
+	    !cluster_knows_scopes(api, call, answer, r.scopes))
+		return HTTP_ANSWERED;
+	audit = account_audit(call, "token_set", r.label, n.reason);
+	buf_init(&body, &call->arena->as_mem);
+	api_token_record_put(&body, &r);
+	rc = buf_error(&body);
+	if (rc == OK)
+		rc = keep_entry(api->port, BOOK_TOKEN, id, buf_bytes(&body),
+				&audit, NULL);
+	if (rc != OK)
+		return account_refuse(answer, rc, "this token");
+	e = book_find(api->port->auth->book, BOOK_TOKEN, id);
+	REQUIRE(e);
+	j = http_answer_json(answer, 200);
+	put_token(&j, id, &e->token, api->port->wall_ms(api->port->ctx));
+	json_end(&j);
+	return HTTP_ANSWERED;
+}
 
 enum http_verdict http_token_drop(const struct http_api *api,
 				  struct http_call *call,
 				  struct http_answer *answer,
 				  struct request *request)
 {
-	const struct book_entry *e = NULL;
+	const struct book_entry *e;
 	struct bytes label, reason = { 0 };
 	struct audit audit;
 	struct json j;
@@ -201,15 +308,10 @@ enum http_verdict http_token_drop(const struct http_api *api,
 	(void)request;
 	if (!query_read(call, answer, account_take_reason, &reason))
 		return HTTP_ANSWERED;
-	if (http_number(call->vars[0], INT64_MAX, &id))
-		e = book_find(api->port->auth->book, BOOK_TOKEN, id);
-	if (!e) {
-		http_problem(answer, PROBLEM_NO_TOKEN,
-			     "there is no token %.*s; GET /api/v1/tokens lists "
-			     "them",
-			     SHORT(call->vars[0]));
+	e = find_token(api, call, answer);
+	if (!e)
 		return HTTP_ANSWERED;
-	}
+	id = e->id;
 	label = arena_bytes(call->arena, e->token.label);
 	audit = account_audit(call, "token_revoke", label, reason);
 	rc = keep_drop(api->port, BOOK_TOKEN, id, &audit);

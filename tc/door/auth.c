@@ -1,5 +1,7 @@
 #include "tc/door/auth.h"
 
+#include "tc/door/keyless.h"
+
 void agent_id_fini(struct agent_id *id)
 {
 	secret_wipe(&id->challenge, sizeof id->challenge);
@@ -56,6 +58,12 @@ static int unsigned_hello(const struct agent_id *id,
 			    "this application has a key, so its agents must "
 			    "sign: give this one the key file (option "
 			    "key_file or TREATY_KEY_FILE)");
+	if (!keyless_admits(at->keyless, at->auth, m->application))
+		return deny(why,
+			    "this coordinator has application keys, so every "
+			    "program needs one: give the application a key "
+			    "(treaty key create) and the agent its file "
+			    "(option key_file or TREATY_KEY_FILE)");
 	return OK;
 }
 

@@ -8,7 +8,7 @@
  * Rules
  * -----
  *  - Who says that it signs is challenged, and must sign. Who does not is let
- *    in unsigned if that is not `required` and its application has no key.
+ *    in unsigned if that is not `required` and tc/door/keyless.h admits it.
  *  - A challenge is good for one answer, whatever becomes of it.
  *  - That a key is not known, is over, or did not sign this, is one answer: who
  *    guesses learns nothing.
@@ -38,9 +38,12 @@ struct agent_id {
 
 void agent_id_fini(struct agent_id *id);
 
+struct keyless;
+
 /* What the door knows; borrowed for the call. */
 struct agent_hello {
 	struct auth *auth; /* NULL: nobody has a key */
+	const struct keyless *keyless;
 	bool required;
 	struct bytes coordinator;
 	uint64_t now_ms, wall_ms;

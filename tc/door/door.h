@@ -185,6 +185,7 @@ struct door_port {
 	/* Which URLs may be called; SIGHUP puts another one here. NULL: none. */
 	const struct allow_list *allow_list;
 	struct unlisted *unlisted; /* unlisted.h; may be NULL */
+	struct keyless *keyless;   /* keyless.h; may be NULL */
 	bool has_webhook;
 };
 

@@ -2,6 +2,7 @@
 
 #include "base/log.h"
 #include "tc/door/keeping.h"
+#include "tc/door/keyless.h"
 #include "tc/door/sessions.h"
 
 #include <sys/mman.h>
@@ -55,6 +56,8 @@ static int take_row(struct loading *ld, const struct row *row)
 		rc = bulk_jobs_load(&l->jobs, row);
 	if (rc == E_NOTFOUND)
 		rc = sessions_load(&l->port, row);
+	if (rc == E_NOTFOUND)
+		rc = keyless_load(l->port.keyless, row);
 	if (rc != E_NOTFOUND)
 		return rc;
 	if (keep_kind(row->table, &kind) != OK || !l->port.auth) {

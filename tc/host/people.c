@@ -4,8 +4,6 @@
 #include "tc/host/secret/provision.h"
 #include "tc/host/secret/secret_file.h"
 
-#include <stdlib.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #define QUEUE_MAX  16 /* passwords that wait */
@@ -85,6 +83,7 @@ int people_open(struct people *p, const struct mem *mem, struct loop *loop,
 	p->passwords = (struct passwords){ .ctx = p, .submit = submit };
 	loop_set_kept(loop, drop_admin_file, p);
 	loop_port(loop)->auth = p->auth;
+	loop_port(loop)->keyless = &p->keyless;
 	loop_port(loop)->passwords = &p->passwords;
 	return OK;
 }
@@ -94,6 +93,7 @@ void people_close(struct people *p)
 	if (!p->mem)
 		return;
 	hasher_free(p->hasher);
+	keyless_fini(&p->keyless);
 	auth_free(p->auth);
 	*p = (struct people){ 0 };
 }
@@ -243,7 +243,8 @@ static int tell_file(struct data_dir *dir, const char *password,
 			      "isn't full");
 	LOG_WARN(
 		"created the user \"admin\"; its one-time password is in a file of the data directory",
-		LOG_S("file", ADMIN_FILE));
+		LOG_S("file", ADMIN_FILE),
+		LOG_S("data_dir", buf_text(&dir->path)));
 	return OK;
 }
 
@@ -264,26 +265,6 @@ static int tell_person(const char *password)
 	return OK;
 }
 
-/* Many read the journal, and keep it. Shells of a desktop inherit the variable
- * from a service, so it counts only if it names this very file: systemd.exec(5).
- */
-static bool is_journal(int fd)
-{
-	const char *stream = getenv("JOURNAL_STREAM");
-	struct buf here;
-	struct stat st;
-	bool same;
-
-	if (!stream || fstat(fd, &st) != 0)
-		return false;
-	buf_init(&here, &mem_heap);
-	buf_printf(&here, "%ju:%ju", (uintmax_t)st.st_dev,
-		   (uintmax_t)st.st_ino);
-	same = buf_error(&here) != OK || strcmp(buf_text(&here), stream) == 0;
-	buf_fini(&here);
-	return same;
-}
-
 /* A one-time password that nobody is told would lock everybody out, so it is
  * told before it is kept. */
 static int admin_one_time(struct people *p, struct data_dir *dir,
@@ -293,8 +274,8 @@ static int admin_one_time(struct people *p, struct data_dir *dir,
 	int rc;
 
 	user_one_time_password(password, p->auth->entropy);
-	rc = is_journal(STDERR_FILENO) ? tell_file(dir, password, error)
-				       : tell_person(password);
+	rc = isatty(STDERR_FILENO) ? tell_person(password)
+				   : tell_file(dir, password, error);
 	if (rc == OK)
 		rc = make_admin(loop, bytes_of(password), true, error);
 	secret_wipe(password, sizeof password);
@@ -307,6 +288,7 @@ int people_start(struct people *p, const struct config *config,
 	const bool has_users = book_count(p->auth->book, BOOK_USER) > 0;
 	int rc = people_tell(p, dir, error);
 
+	keyless_start(loop_port(loop), config->agents.auth_required);
 	/* Before the admin, whose existence ends the first start. */
 	if (rc == OK && has_users)
 		provision_warn_of_ignored(loop_port(loop),

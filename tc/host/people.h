@@ -13,10 +13,11 @@
  *  - A store without any user gets the user "admin" when it is started with an
  *    HTTP door: with the password in admin_password_file, or with a one-time
  *    password. That is said once, where a person sees it and no log keeps it:
- *    on standard error; if that is the journal, in the file `admin-password`
+ *    on standard error if that is a terminal, else in the file `admin-password`
  *    of the data directory, which goes when the password was changed.
  */
 
+#include "tc/door/keyless.h"
 #include "tc/host/config.h"
 #include "tc/host/data_dir.h"
 #include "tc/host/loop.h"
@@ -27,6 +28,7 @@ struct people {
 	struct auth *auth;
 	struct hasher *hasher;
 	struct passwords passwords;
+	struct keyless keyless;
 	struct data_dir *dir; /* NULL: `admin-password` is not there */
 	bool told;            /* the local token is in its file */
 };

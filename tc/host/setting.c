@@ -26,8 +26,8 @@ const struct setting settings[] = {
 	  "With agents_tls_client_ca: whether agents must present a certificate." },
 	{ "agents_auth", NULL, SET_REQUIRED, AT(agents.auth_required), 0, 1, false,
 	  "required: every agent must sign its handshake with an application key\n"
-	  "(treaty key create). optional: only applications that have a key must\n"
-	  "sign, and agents_listen must not be reachable from other machines." },
+	  "(treaty key create). optional: none needs to until the first key exists,\n"
+	  "and agents_listen must not be reachable from other machines." },
 	{ "allow_unauthenticated", NULL, SET_YES_NO,
 	  AT(agents.allow_unauthenticated), 0, 1, false,
 	  "Allow addresses that other machines can reach even with agents_auth =\n"
@@ -44,8 +44,8 @@ const struct setting settings[] = {
 	{ "admin_password_file", NULL, SET_TEXT, AT(admin_password_file), 0, 0,
 	  false,
 	  "File (mode 0600) whose first line becomes the password of the user\n"
-	  "\"admin\", if no user exists yet. Empty: a one-time password is printed, or\n"
-	  "under systemd written to the file admin-password in the data directory." },
+	  "\"admin\", if no user exists yet. Empty: a one-time password is printed to a\n"
+	  "terminal, or else written to the file admin-password in the data directory." },
 	{ "credentials_dir", NULL, SET_TEXT, AT(credentials_dir), 0, 0, false,
 	  "Directory with API tokens (LABEL.SCOPE.token) and application keys\n"
 	  "(APPLICATION.key), which are added to the store if no user exists yet." },

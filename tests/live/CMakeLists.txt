@@ -211,6 +211,7 @@ set_tests_properties(live/generated_clients PROPERTIES LABELS extra TIMEOUT 900 
 # https with certificates of all kinds; people who log in.
 live_script(http_tls ${treatyd} ${treaty})
 live_script(login ${treatyd} ${treaty})
+live_script(keyless ${treatyd} ${treaty})
 
 # GET /metrics after real traffic; traces, to a collector of the test's own; the
 # webhook, and `treaty webhook test`.

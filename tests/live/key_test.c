@@ -673,9 +673,9 @@ static void test_a_signed_hello_costs_little(void **state)
 
 	assert_int_equal(treatyd_stop(&f->d), 0);
 	assert_true(treatyd_start(&f->d, "--agents-auth=optional", NULL));
-	both_keys(f, "", "");
-	key = key_of(f->shop_file, "shop");
 	plain = cost(f, NULL);
+	both_keys(f, "--yes", "");
+	key = key_of(f->shop_file, "shop");
 	with_key = cost(f, &key);
 	printf("a connection: %.0f us, with a signed hello %.0f us\n", plain,
 	       with_key);

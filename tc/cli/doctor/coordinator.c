@@ -139,6 +139,46 @@ static void check_receipts(struct doctor *d, const cJSON *setup)
 	}
 }
 
+static void check_agent_keys(struct doctor *d, const cJSON *setup)
+{
+	const bool surveys = json_flag(setup, "keyless_survey");
+	const cJSON *keyless = json_member(setup, "keyless_applications");
+	const cJSON *name;
+
+	if (json_flag(setup, "agents_auth_required") ||
+	    (json_flag(setup, "has_keys") && !surveys &&
+	     cJSON_GetArraySize(keyless) == 0)) {
+		doctor_add(d, DOCTOR_AGENTS_AUTH, FOUND_OK,
+			   "each agent needs a key");
+		return;
+	}
+	if (surveys || !json_flag(setup, "has_keys")) {
+		doctor_add(
+			d, DOCTOR_AGENTS_AUTH, FOUND_WARNING,
+			"a program that reaches the agents' port can impersonate an application that has no key%s",
+			surveys ? ", until treatyd has run for ten minutes after the upgrade"
+				: "");
+		doctor_fix(
+			d,
+			"give each agent a key (treaty key create), and restart treatyd with",
+			"agents_auth = required");
+	}
+	cJSON_ArrayForEach(name, keyless)
+	{
+		const char *word = doctor_shell_word(
+			d, bytes_of(cJSON_GetStringValue(name)));
+
+		doctor_add(
+			d, DOCTOR_AGENTS_AUTH, FOUND_WARNING,
+			"any program can connect as the application %s, which is admitted without a key",
+			word);
+		doctor_fix(d,
+			   "restart its agents, if it has any, with the key of",
+			   doctor_format(d, "treaty key create %s --out FILE",
+					 word));
+	}
+}
+
 static void check_settings(struct doctor *d)
 {
 	struct answer a;
@@ -152,18 +192,7 @@ static void check_settings(struct doctor *d)
 		return;
 	}
 	check_receipts(d, a.json);
-	if (json_flag(a.json, "agents_auth_required")) {
-		doctor_add(d, DOCTOR_AGENTS_AUTH, FOUND_OK,
-			   "each agent needs a key");
-	} else {
-		doctor_add(
-			d, DOCTOR_AGENTS_AUTH, FOUND_WARNING,
-			"a program that reaches the agents' port can impersonate an application that has no key");
-		doctor_fix(
-			d,
-			"give each agent a key (treaty key create), and restart treatyd with",
-			"agents_auth = required");
-	}
+	check_agent_keys(d, a.json);
 	if (json_flag(a.json, "has_webhook")) {
 		doctor_add(
 			d, DOCTOR_WEBHOOK, FOUND_OK,

@@ -4,6 +4,7 @@
 #include "tc/door/agents/limits.h"
 #include "tc/door/agents/target.h"
 #include "tc/door/agents/wire.h"
+#include "tc/door/keyless.h"
 #include "tc/door/seata/shared.h"
 
 #include <stdio.h>
@@ -152,6 +153,8 @@ static void join(struct agent *a, const struct msg *m, struct event *ev,
 			 LOG_U("resources", m->n_list),
 			 LOG_S("key", a->conn.id.is_signed ? a->conn.id.key_id
 							   : "none"));
+	if (!a->conn.id.is_signed)
+		keyless_note_connection(d->base.port, m->application);
 	note_hello(a, m);
 	welcome(a, m->id, signature);
 }
@@ -176,6 +179,7 @@ static void on_hello(struct agent *a, const struct msg *m, struct event *ev)
 	struct agents *d = a->door;
 	const struct agent_hello at = {
 		.auth = d->base.port->auth,
+		.keyless = d->base.port->keyless,
 		.required = d->config.auth_required,
 		.coordinator = d->base.port->coordinator,
 		.now_ms = listener_now(&d->base),

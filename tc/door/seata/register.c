@@ -1,6 +1,7 @@
 #include "tc/door/seata/impl.h"
 
 #include "base/log.h"
+#include "tc/door/keyless.h"
 #include "tc/door/seata/signature.h"
 
 /* Registers a client: authenticates it, names its instance and announces it to the core. */
@@ -118,6 +119,7 @@ static int authenticate(struct client *c, const struct seata_msg *m,
 {
 	struct seata *d = c->door;
 	const struct seata_auth context = { .auth = d->base.port->auth,
+					    .keyless = d->base.port->keyless,
 					    .required = d->config.auth_required,
 					    .wall_ms = listener_wall(&d->base),
 					    .arena = &d->base.arena };
@@ -128,7 +130,7 @@ static int authenticate(struct client *c, const struct seata_msg *m,
 	if (m->type == SEATA_JOIN_TM)
 		return seata_auth_check(&context, m, &c->conn.id, why);
 	e = sibling_connection_key(c, m->application);
-	*why = "this application has a key, or keys are required: its connection "
+	*why = "this application needs a key (treaty key create): its connection "
 	       "for transactions must sign, from the same host, before the one "
 	       "for branches";
 	return e ? agent_id_take(&c->conn.id, e) : E_DENIED;
@@ -215,6 +217,8 @@ void client_register(struct client *c, const struct seata_frame *f,
 			 LOG_S("key", c->conn.id.is_signed ? c->conn.id.key_id
 							   : "none"));
 	}
+	if (!c->conn.id.is_signed)
+		keyless_note_connection(c->door->base.port, m->application);
 	c->conn.up = true;
 	stream_know(c->conn.stream);
 	if (m->type == SEATA_JOIN_TM) {

@@ -2,13 +2,15 @@
 
 #include "base/decimal.h"
 #include "base/wire/seata/digest.h"
+#include "tc/door/keyless.h"
 
 #define SKEW_MS UINT64_C(300000)
 
 bool seata_auth_is_optional(const struct seata_auth *context,
 			    struct bytes application)
 {
-	return !context->required && !agent_has_key(context->auth, application);
+	return !context->required &&
+	       keyless_admits(context->keyless, context->auth, application);
 }
 
 /* Finds a value in "name=value" lines. Empty if it is missing. */

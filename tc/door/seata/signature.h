@@ -8,7 +8,7 @@
  * Rules
  * -----
  *  - Seata's access key is the id of an application key, and its secret key is that
- *    key's secret. An application without keys need not sign, unless keys are required.
+ *    key's secret. tc/door/keyless.h says which applications need not sign.
  *  - The signed timestamp must be within five minutes of the coordinator's clock.
  *  - Clients sign only the transaction manager (TM) connection. A resource manager (RM)
  *    connection inherits the key of an open TM connection from the same application and
@@ -22,6 +22,7 @@
 
 struct seata_auth {
 	const struct auth *auth; /* NULL: no keys exist */
+	const struct keyless *keyless;
 	bool required;
 	uint64_t wall_ms;
 	struct arena *arena;

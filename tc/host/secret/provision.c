@@ -4,6 +4,7 @@
 #include "base/log.h"
 #include "tc/auth/auth.h"
 #include "tc/door/keeping.h"
+#include "tc/door/keyless.h"
 #include "tc/host/secret/secret_file.h"
 
 #include <dirent.h>
@@ -67,7 +68,7 @@ static const char *parse_token_file(struct provided_credential *c,
 	if (!dot || api_token_label_check(r->label, NULL) != OK ||
 	    scope_parse((struct bytes){ dot + 1, stem.len - n - 1 },
 			&r->scopes) != OK)
-		return "name it LABEL.SCOPE.token, with the scope read, service, operate or admin";
+		return "name it LABEL.SCOPE.token, with the scope " SCOPE_NAMES;
 	if (api_token_parse(text, c->secret) != OK)
 		return "a token is tty_ and 32 random bytes in base64url without padding";
 	return NULL;
@@ -137,6 +138,8 @@ static int store_credential(const struct door_port *port,
 	rc = buf_error(&detail);
 	if (rc == OK)
 		rc = keep_entry(port, e->kind, 0, row, &audit, NULL);
+	if (rc == OK && !token)
+		keyless_note_key(port, e->key.application, false);
 	buf_fini(&detail);
 	return rc;
 }

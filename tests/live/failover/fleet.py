@@ -29,6 +29,10 @@ atexit.register(shutil.rmtree, FOLDER, ignore_errors=True)
 tc = World(BUILD + "/bin/treatyd", BUILD + "/bin/treaty")
 atexit.register(shutil.rmtree, tc.folder, ignore_errors=True)
 tc.start("--retry-first=50ms", "--retry-max=300ms")
+# One case uses a key, while the others run without.
+tc.api("applications/unused/keys", {})
+for keyless in "shop", "reports", "treaty-agent":
+    tc.good("key", "revoke", keyless, tc.api(f"applications/{keyless}/keys", {})["key_id"], "--allow-unsigned")
 COORDINATOR = f"tcp://127.0.0.1:{tc.agents}"
 
 

@@ -687,7 +687,7 @@ def an_only_key_can_be_taken_back() -> None:
 
     with connect_agent("till", "t1", "db-till", "pg1/till"):
         same("before", state(), (True, 1))
-        made = w.treaty("key", "create", "till", "--resources=db-*")
+        made = w.treaty("key", "create", "till", "--resources=db-*", "--yes")
         same("connected agents stay", state(), (False, 1))
     way_back = shlex.split(made.stderr.split("To undo that: treaty ")[1])
     check("the way back", "any agent can now connect" in w.good(*way_back, "-r", "too early"))

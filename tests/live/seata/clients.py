@@ -626,7 +626,7 @@ def next_leader(classes: str, dsn: str, db: Database, registry: str) -> None:
 
 
 def with_key(classes: str, tc: Coordinator, db: Database) -> None:
-    said = tc.cli("key", "create", "shop")
+    said = tc.cli("key", "create", "shop", "--yes")
     key = dict(line.split(" = ") for line in said.splitlines() if " = " in line)
     a = shop(classes, tc, db, "-Dseata.accesskey=" + key["key_id"], "-Dseata.secretkey=" + key["secret"])
     a.do("begin 60000")

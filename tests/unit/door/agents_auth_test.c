@@ -349,13 +349,18 @@ static void test_without_a_key_one_may_come_if_it_is_optional(void **state)
 			 .id = 1,
 			 .application = BYTES("old"),
 			 .instance = BYTES("i1") };
+	const struct msg hello = m;
 
-	(void)put_key(f, &shop, NULL, false, 0);
 	connect_anew(f);
 	say(f, &m);
 	m = hear(f);
 	assert_int_equal(m.type, MSG_WELCOME);
 	assert_int_equal(m.signature.len, 0);
+	/* but not after any application has a key */
+	(void)put_key(f, &shop, NULL, false, 0);
+	connect_anew(f);
+	say(f, &hello);
+	assert_bye(f, "every program needs one");
 	/* but not under the name of an application that has one */
 	connect_anew(f);
 	m = (struct msg){ .type = MSG_HELLO,

@@ -170,17 +170,19 @@ static void test_the_last_key_goes_only_if_that_is_meant(void **state)
 	struct made m = make("{}");
 
 	(void)state;
-	expect_post("/api/v1/applications/other/keys", "{}", 201, "secret");
 	revoke(&m, "", 409, "\"code\":\"wrong_state\"");
 	revoke(&m, "?allow_unsigned=0", 409, "--allow-unsigned");
 	revoke(&m, "?allow_unsigned=maybe", 400, "\"code\":\"bad_query\"");
 	revoke(&m, "?force=1", 400, "\"code\":\"bad_query\"");
-	assert_int_equal(book_count(book(), BOOK_KEY), 2);
+	assert_int_equal(book_count(book(), BOOK_KEY), 1);
 	revoke(&m, "?allow_unsigned=1", 200, m.id);
 	m = make("{}");
 	must_sign = true;
 	revoke(&m, "", 200, m.id); /* nobody comes without one */
 	must_sign = false;
+	m = make("{}");
+	expect_post("/api/v1/applications/other/keys", "{}", 201, "secret");
+	revoke(&m, "", 200, m.id); /* nor while any key is left */
 }
 
 static void test_what_makes_no_sense_is_refused_and_not_kept(void **state)

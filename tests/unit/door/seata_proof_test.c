@@ -7,6 +7,7 @@
 
 #include "base/log.h"
 #include "base/wire/seata/digest.h"
+#include "tc/door/keyless.h"
 #include "tests/fakes/seata_world.h"
 
 #define NOW_MS UINT64_C(1700000000000)
@@ -124,8 +125,10 @@ static void test_who_has_a_key_must_sign(void **state)
 	struct buf extra;
 
 	(void)state;
-	put_key("shop", 1, NULL);
 	assert_true(join(&w.tm, SEATA_JOIN_TM, "no key", NULL));
+	put_key("shop", 1, NULL);
+	assert_false(join(&w.tm, SEATA_JOIN_TM, "no key", NULL));
+	assert_false(join(&w.rm, SEATA_JOIN_RM, "no key", NULL));
 	assert_false(join(&w.tm, SEATA_JOIN_TM, "shop", NULL));
 	put_extra(&extra, "k1", other, NOW_MS);
 	assert_false(join(&w.tm, SEATA_JOIN_TM, "shop", &extra));
@@ -137,6 +140,29 @@ static void test_who_has_a_key_must_sign(void **state)
 	assert_false(join(&w.tm, SEATA_JOIN_TM, "shop", &extra));
 	put_extra(&extra, "k1", secret, NOW_MS - 1000);
 	assert_true(join(&w.tm, SEATA_JOIN_TM, "shop", &extra));
+}
+
+static int keep_nothing(void *ctx, const struct effect *effects, size_t n)
+{
+	(void)ctx;
+	(void)effects;
+	(void)n;
+	return OK;
+}
+
+static void test_a_client_that_an_upgraded_store_has_served_stays(void **state)
+{
+	static struct keyless keyless = { .surveys = true };
+
+	(void)state;
+	put_key("shop", 1, NULL);
+	w.port.keyless = &keyless;
+	w.port.keep = keep_nothing;
+	assert_true(join(&w.tm, SEATA_JOIN_TM, "old", NULL));
+	keyless.surveys = false;
+	assert_true(join(&w.rm, SEATA_JOIN_RM, "old", NULL));
+	assert_false(join(&w.tm, SEATA_JOIN_TM, "new", NULL));
+	keyless_fini(&keyless);
 }
 
 static void test_branches_come_behind_the_one_that_signed(void **state)
@@ -178,6 +204,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(test_the_digest_is_that_of_seatas_classes),
 		T(test_who_has_a_key_must_sign),
+		T(test_a_client_that_an_upgraded_store_has_served_stays),
 		T(test_branches_come_behind_the_one_that_signed),
 		T(test_a_keys_limits_count),
 	};

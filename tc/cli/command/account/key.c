@@ -4,11 +4,13 @@
 #include "tc/cli/client.h"
 #include "tc/cli/command/account/expiry.h"
 #include "tc/cli/options.h"
+#include "tc/cli/order.h"
 #include "tc/cli/say.h"
 #include "tc/cli/table.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -117,9 +119,10 @@ int command_key_list(struct cli *c, int argc, char **argv)
 
 /* ---- create ---- */
 
-struct order {
+struct key_order {
 	const char *application, *resources, *expires, *reason, *file;
-	bool own;
+	bool own, yes;
+	bool refuse_unsigned; /* it is the first key, and that is confirmed */
 };
 
 static int bad_order(const char *what)
@@ -143,14 +146,53 @@ static void put_resources(struct json *j, const char *text)
 	json_end(j);
 }
 
-static int make_body(struct cli *c, const struct order *o, struct buf *body)
+/* The list goes to stderr, because stdout may be the key file. */
+static int confirm_first_key(struct cli *c, struct key_order *o)
+{
+	const cJSON *programs, *p;
+	struct order question;
+	struct answer a;
+	struct buf list;
+	struct url u;
+	int rc;
+
+	keys_url(&u, c, o->application);
+	rc = ask(c, &u, NULL, &a);
+	programs = json_member(a.json, "first_key_refuses");
+	o->refuse_unsigned = rc == EXIT_OK && cJSON_GetArraySize(programs) > 0;
+	if (o->refuse_unsigned) {
+		buf_init(&list, &c->arena.as_mem);
+		cJSON_ArrayForEach(p, programs)
+		{
+			buf_put_text(&list, "  ");
+			put_safe(&list, json_string(p, "application"));
+			buf_put_text(&list, " (");
+			put_safe(&list, json_string(p, "instance"));
+			buf_put_text(&list, ")\n");
+		}
+		complain(
+			"after the first key, every program needs one. These are connected without a key, and will be refused when they next connect or add a resource:");
+		(void)fputs(buf_text(&list), stderr);
+		order_init(&question, c, "key create", CARE_SURE);
+		question.yes = o->yes;
+		rc = order_confirm(&question, "Create the first key?");
+	}
+	answer_free(&a);
+	return rc;
+}
+
+static int make_body(struct cli *c, struct key_order *o, struct buf *body)
 {
 	uint64_t ms = 0;
 	struct json j;
+	int rc;
 
 	if (o->expires && (!parse_span(o->expires, &ms) || ms == 0))
 		return bad_order("--expires must be a duration of at most a "
 				 "year, such as 30d");
+	rc = confirm_first_key(c, o);
+	if (rc != EXIT_OK)
+		return rc;
 	buf_init(body, &c->arena.as_mem);
 	json_init(&j, body);
 	json_object(&j, NULL);
@@ -158,6 +200,8 @@ static int make_body(struct cli *c, const struct order *o, struct buf *body)
 		put_resources(&j, o->resources);
 	if (o->own)
 		json_bool(&j, "own_transactions", true);
+	if (o->refuse_unsigned)
+		json_bool(&j, "refuse_unsigned", true);
 	if (ms)
 		json_number(&j, "expires_in_ms", ms);
 	if (o->reason)
@@ -216,7 +260,7 @@ static void wipe(struct buf *b)
 		explicit_bzero(b->data, b->len);
 }
 
-static int keep(struct cli *c, const struct order *o, int fd,
+static int keep(struct cli *c, const struct key_order *o, int fd,
 		const struct answer *a)
 {
 	int rc = EXIT_OK;
@@ -241,8 +285,8 @@ static int keep(struct cli *c, const struct order *o, int fd,
 	return rc;
 }
 
-static int create(struct cli *c, const struct order *o, const struct buf *body,
-		  int fd)
+static int create(struct cli *c, const struct key_order *o,
+		  const struct buf *body, int fd)
 {
 	struct answer a;
 	struct url u;
@@ -272,13 +316,14 @@ static int create(struct cli *c, const struct order *o, const struct buf *body,
 
 int command_key_create(struct cli *c, int argc, char **argv)
 {
-	struct order o = { .own = false };
+	struct key_order o = { .own = false };
 	const struct option options[] = {
 		{ "resources", 0, &o.resources, NULL },
 		{ "own-transactions", 0, NULL, &o.own },
 		{ "expires", 0, &o.expires, NULL },
 		{ "out", 'o', &o.file, NULL },
 		{ "reason", 'r', &o.reason, NULL },
+		{ "yes", 'y', NULL, &o.yes },
 	};
 	struct args a = { .argc = argc,
 			  .argv = argv,

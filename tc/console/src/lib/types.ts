@@ -636,4 +636,6 @@ export interface AppKeys {
 	keys_required: boolean; /* of every application */
 	unsigned_allowed: boolean;
 	unsigned_agents: number;
+	first_key_refuses: { application: string; instance: string }[];
+	revoking_opens: boolean;
 }

@@ -17,16 +17,19 @@ function KeyDialog({ first, onDone, onClose }: {
 	const [own, setOwn] = useState(true);
 	const names = resources.split(/[\s,]+/).filter(Boolean);
 	const now = useLive<AppKeys>(application.trim() ? path(['applications', application.trim(), 'keys']) : null);
+	const refused = now.data?.first_key_refuses ?? [];
+	const [confirmed, setConfirmed] = useState(false);
 	return (
 		<Form<{ key_id: string; secret: string }>
 			title={t('key.add')}
 			verb={t('key.add')}
-			ready={application.trim() !== '' && !now.loading}
+			ready={application.trim() !== '' && !now.loading && (refused.length === 0 || confirmed)}
 			reason
 			act={(reason) =>
 				send('POST', path(['applications', application.trim(), 'keys']), {
 					reason,
 					own_transactions: own,
+					refuse_unsigned: confirmed,
 					...(names.length > 0 ? { resources: names } : {}),
 				})
 			}
@@ -45,8 +48,19 @@ function KeyDialog({ first, onDone, onClose }: {
 				<input type="checkbox" checked={own} onChange={(e) => setOwn(e.currentTarget.checked)} />
 				<span>{t('key.own')}</span>
 			</label>
-			{now.data?.unsigned_allowed && (
+			{now.data?.unsigned_allowed && refused.length === 0 && (
 				<p class="notice warn wrap">{t('key.first', { application: application.trim(), n: now.data.unsigned_agents })}</p>
+			)}
+			{refused.length > 0 && (
+				<>
+					<p class="notice warn wrap">
+						{t('key.first.of.all', { programs: refused.map((p) => `${p.application} (${p.instance})`).join(', ') })}
+					</p>
+					<label class="check">
+						<input type="checkbox" checked={confirmed} onChange={(e) => setConfirmed(e.currentTarget.checked)} />
+						<span>{t('key.refuse')}</span>
+					</label>
+				</>
 			)}
 		</Form>
 	);
@@ -60,7 +74,7 @@ function RevokeDialog({ application, id, keys, onClose }: {
 }) {
 	const [unsigned, setUnsigned] = useState(false);
 	const only = keys.keys.length === 1;
-	const opens = only && !keys.keys_required;
+	const opens = only && keys.revoking_opens;
 	return (
 		<Form
 			title={t('key.drop.of', { id })}
@@ -98,9 +112,9 @@ function Keys({ application, onAdd }: { application: string; onAdd: () => void }
 				</button>
 			</h3>
 			<Shown live={live}>
-				{({ keys, keys_required }) =>
+				{({ keys, unsigned_allowed }) =>
 					keys.length === 0 ? (
-						<Empty>{t(keys_required ? 'keys.none.required' : 'keys.none')}</Empty>
+						<Empty>{t(unsigned_allowed ? 'keys.none' : 'keys.none.required')}</Empty>
 					) : (
 						<Table
 							label={t('keys.of', { application })}

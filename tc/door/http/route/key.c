@@ -11,6 +11,7 @@
 #include "tc/door/http/value.h"
 #include "tc/door/http/view.h"
 #include "tc/door/keeping.h"
+#include "tc/door/keyless.h"
 
 /*
  * Applications, and the keys by which their agents prove who they are.
@@ -19,6 +20,7 @@
  *   GET    /api/v1/applications/{name}/keys        without their secrets
  *   POST   /api/v1/applications/{name}/keys        {"resources",
  *                                                   "own_transactions",
+ *                                                   "refuse_unsigned",
  *                                                   "expires_in_ms","reason"}
  *   DELETE /api/v1/applications/{name}/keys/{id}   ?allow_unsigned=1&reason
  *
@@ -97,6 +99,8 @@ enum http_verdict http_application_list(const struct http_api *api,
 
 	(void)request;
 	book_each(port->auth->book, BOOK_KEY, roll_key, &roll);
+	for (size_t i = 0; port->keyless && i < port->keyless->n; i++)
+		(void)roll_find(&roll, port->keyless->names[i]);
 	core_peers(port->core(port->ctx), roll_peer, &roll);
 	if (roll.no_memory)
 		return http_no_memory(answer);
@@ -164,7 +168,46 @@ static bool allows_unsigned(const struct http_api *api,
 			    struct bytes application)
 {
 	return !api->agents_must_sign &&
-	       !agent_has_key(api->port->auth, application);
+	       keyless_admits(api->port->keyless, api->port->auth, application);
+}
+
+static size_t count_keys(const struct http_api *api)
+{
+	return book_count(api->port->auth->book, BOOK_KEY);
+}
+
+/* Whether the next key makes this program need one. Without any key, none has signed. */
+static bool is_locked_out(const struct http_api *api,
+			  const struct agent_row *row)
+{
+	return count_keys(api) == 0 && !row->peer.url &&
+	       row->agent.key_id.len == 0;
+}
+
+static void put_locked_out(struct json *j, const struct http_api *api,
+			   const struct agent_rows *agents)
+{
+	json_array(j, "first_key_refuses");
+	for (size_t i = 0; i < agents->n; i++) {
+		const struct agent_row *row = &agents->rows[i];
+
+		if (!is_locked_out(api, row))
+			continue;
+		json_object(j, NULL);
+		json_text(j, "application", row->peer.application);
+		json_text(j, "instance", row->peer.instance);
+		json_end(j);
+	}
+	json_end(j);
+}
+
+/* Whether revoking an application's only key admits programs without one, even unasked. */
+static bool revoking_opens(const struct http_api *api)
+{
+	const struct keyless *keyless = api->port->keyless;
+
+	return !api->agents_must_sign &&
+	       (count_keys(api) == 1 || (keyless && keyless->surveys));
 }
 
 struct listing {
@@ -208,6 +251,8 @@ enum http_verdict http_key_list(const struct http_api *api,
 	json_bool(&j, "unsigned_allowed", allows_unsigned(api, l.application));
 	json_number(&j, "unsigned_agents",
 		    count_agents(&l.agents, l.application, BYTES("")));
+	put_locked_out(&j, api, &l.agents);
+	json_bool(&j, "revoking_opens", revoking_opens(api));
 	json_array(&j, "keys");
 	book_each(api->port->auth->book, BOOK_KEY, list_key, &l);
 	json_end(&j);
@@ -219,13 +264,14 @@ enum http_verdict http_key_list(const struct http_api *api,
 
 struct key_body {
 	struct bytes resources, reason;
-	bool own_transactions;
+	bool own_transactions, refuse_unsigned;
 	uint64_t expires_in_ms;
 };
 
 static const struct field members[] = {
 	FIELD(struct key_body, resources, FIELD_LIST, false, RULES_MAX),
 	FIELD(struct key_body, own_transactions, FIELD_FLAG, false, 0),
+	FIELD(struct key_body, refuse_unsigned, FIELD_FLAG, false, 0),
 	FIELD(struct key_body, expires_in_ms, FIELD_NUMBER, false, SPAN_MAX),
 	FIELD(struct key_body, reason, FIELD_TEXT, false, REASON_MAX),
 };
@@ -363,6 +409,8 @@ static int keep_key(const struct http_api *api, struct http_call *call,
 	if (rc == OK)
 		rc = keep_entry(api->port, BOOK_KEY, 0, buf_bytes(&row), &audit,
 				NULL);
+	if (rc == OK)
+		keyless_note_key(api->port, key->application, false);
 	if (row.len)
 		secret_wipe(row.data, row.len);
 	return rc;
@@ -385,6 +433,31 @@ static void answer_key(struct http_answer *answer,
 	secret_wipe(text, sizeof text);
 }
 
+/* Answers, and returns true, if the first key would lock out connected programs. */
+static bool needs_confirmation(const struct http_api *api,
+			       struct http_call *call,
+			       struct http_answer *answer)
+{
+	const struct agent_row *example = NULL;
+	struct agent_rows agents;
+	size_t n = 0;
+
+	if (agent_rows_read(&agents, api, call->arena) != OK) {
+		(void)http_no_memory(answer);
+		return true;
+	}
+	for (size_t i = 0; i < agents.n; i++)
+		if (is_locked_out(api, &agents.rows[i]) && n++ == 0)
+			example = &agents.rows[i];
+	if (example)
+		http_problem(
+			answer, PROBLEM_WRONG_STATE,
+			"after the first key, every program needs one; connected without a key: %zu, such as %.*s (GET …/keys lists them). "
+			"Confirm with refuse_unsigned (treaty key create --yes)",
+			n, SHORT(example->peer.application));
+	return example != NULL;
+}
+
 enum http_verdict http_key_create(const struct http_api *api,
 				  struct http_call *call,
 				  struct http_answer *answer,
@@ -401,7 +474,8 @@ enum http_verdict http_key_create(const struct http_api *api,
 	(void)request;
 	call->secret = true;
 	if (!body_read(call, answer, members, ARRAY_LEN(members), &body) ||
-	    !take_rules(call, answer, body.resources, &key))
+	    !take_rules(call, answer, body.resources, &key) ||
+	    (!body.refuse_unsigned && needs_confirmation(api, call, answer)))
 		return HTTP_ANSWERED;
 	buf_init(&id, &call->arena->as_mem);
 	key.key_id = draw_id(port->auth->entropy, &id);
@@ -456,18 +530,16 @@ static bool is_another(void *ctx, const struct book_entry *e)
 	return !o->found;
 }
 
-/* An application without a key is whoever says so. Who revokes one that was
- * stolen does not mean to let the thief in without. */
-static bool would_open(const struct http_api *api, const struct book_entry *e)
+static bool is_only_key(const struct http_api *api, const struct book_entry *e)
 {
 	struct others o = { .than = e };
 
-	if (api->agents_must_sign)
-		return false;
 	book_each(api->port->auth->book, BOOK_KEY, is_another, &o);
 	return !o.found;
 }
 
+/* An application without a key is whoever says so. Who revokes one that was
+ * stolen does not mean to let the thief in without. */
 static enum http_verdict keep_closed(struct http_call *call,
 				     struct http_answer *answer)
 {
@@ -492,16 +564,18 @@ enum http_verdict http_key_drop(const struct http_api *api,
 		book_key(port->auth->book, call->vars[0], call->vars[1]);
 	struct audit audit = { .actor = http_actor(call),
 			       .action = BYTES("key_revoke") };
-	const bool opens = e && would_open(api, e);
+	const bool is_only = e && is_only_key(api, e);
 	struct revocation asked = { .allow_unsigned = false };
 	struct json j;
 	int rc = E_NOTFOUND;
+	bool opens;
 
 	(void)request;
 	if (!query_read(call, answer, take_revocation, &asked))
 		return HTTP_ANSWERED;
-	if (opens && !asked.allow_unsigned)
+	if (is_only && revoking_opens(api) && !asked.allow_unsigned)
 		return keep_closed(call, answer);
+	opens = is_only && asked.allow_unsigned && !api->agents_must_sign;
 	if (e) {
 		audit.reason = asked.reason;
 		audit.detail =
@@ -510,6 +584,7 @@ enum http_verdict http_key_drop(const struct http_api *api,
 	}
 	if (rc != OK)
 		return refuse(api, call, answer, rc);
+	keyless_note_key(port, call->vars[0], opens);
 	j = http_answer_json(answer, 200);
 	json_object(&j, NULL);
 	json_text(&j, "application", call->vars[0]);

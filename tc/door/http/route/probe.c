@@ -4,6 +4,7 @@
 #include "tc/door/http/query.h"
 #include "tc/door/http/value.h"
 #include "tc/door/http/view.h"
+#include "tc/door/keyless.h"
 #include "tc/door/unlisted.h"
 
 /*
@@ -241,6 +242,7 @@ enum http_verdict http_setup(const struct http_api *api, struct http_call *call,
 	(void)request;
 	json_object(&j, NULL);
 	json_bool(&j, "agents_auth_required", api->agents_must_sign);
+	keyless_put_json(&j, port);
 	json_bool(&j, "has_webhook", port->has_webhook);
 	json_array(&j, "unmatched_receipt_targets");
 	allow_list_unmatched_receipts(port->allow_list, put_target, &j);

@@ -1,0 +1,180 @@
+#!/usr/bin/env python3
+"""Once a key exists, programs without one are refused, except those that a store of 0.9.0 has served.
+
+usage: keyless.py TREATYD TREATY [--record | PART OF A CASE'S NAME …]
+
+--record writes the fixture; give it the treatyd of 0.9.0.
+"""
+
+import json
+import os
+import shutil
+import signal
+import socket
+import struct
+import subprocess
+import sys
+import tarfile
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+from fixture import World, check, check_equal, output, select_cases, until  # noqa: E402
+
+FIXTURE = Path(__file__).parents[2] / "fakes/store_0_9_0_keys.tar.xz"
+HELLO, BEGIN, REGISTER, COMMIT, WELCOME = 1, 3, 4, 6, 64
+LIST, XID, NAME, APPLICATION, INSTANCE, MODE, RESOURCE, CLIENT_KEY, TEXT = 1, 2, 4, 5, 6, 9, 10, 12, 21
+REMEDY = "every program needs one: give the application a key (treaty key create)"
+
+
+class Program:
+    """An agent without a key, which speaks docs/reference/protocol.md. `refusal` is empty if it is admitted."""
+
+    def __init__(self, w: World, application: str) -> None:
+        self.link = socket.create_connection(("127.0.0.1", w.agents), 90)
+        self.input = self.link.makefile("rb")
+        self.link.sendall(b"\0SP\0\0\x30\0\0")
+        self.input.read(8)
+        kind, fields = self.ask(HELLO, {APPLICATION: application.encode(), INSTANCE: b"i1", LIST: b"db"})
+        self.refusal = "" if kind == WELCOME else fields[TEXT].decode()
+
+    def ask(self, kind: int, fields: dict[int, bytes]) -> tuple[int, dict[int, bytes]]:
+        frame = struct.pack(">IBBQ", 0x80000001, 1, kind, 1)
+        frame += b"".join(struct.pack(">BI", tag, len(value)) + value for tag, value in fields.items())
+        self.link.sendall(struct.pack(">Q", len(frame)) + frame)
+        body = self.input.read(*struct.unpack(">Q", self.input.read(8)))
+        found, at = {}, 14
+        while at < len(body):
+            tag, size = struct.unpack_from(">BI", body, at)
+            found[tag], at = body[at + 5 : at + 5 + size], at + 5 + size
+        return body[5], found
+
+    def close(self) -> None:
+        self.input.close()
+        self.link.close()
+
+
+def refusal(w: World, application: str) -> str:
+    program = Program(w, application)
+    program.close()
+    return program.refusal
+
+
+def doctor(w: World) -> list[tuple[str, str]]:
+    findings = json.loads(w.treaty("doctor", "--json").stdout)["findings"]
+    return [(f["status"], f["what"]) for f in findings if f["code"] == "agents_auth"]
+
+
+def restart(w: World, *flags: str) -> None:
+    w.api("tokens", {"label": "flush", "scopes": ["read"]})  # its response waits for all earlier writes
+    w.stop(signal.SIGKILL)
+    w.start(*flags)
+
+
+def record(w: World) -> None:
+    """The relay has a key. One program's transaction is archived, and another's is active."""
+    w.start()
+    w.api("applications/relay/keys", {})
+    nightly, stock = Program(w, "nightly"), Program(w, "stock")
+    nightly.ask(COMMIT, {XID: nightly.ask(BEGIN, {NAME: b"report"})[1][XID]})
+    xid = w.api("transactions", {"name": "open", "timeout_ms": 600000})["xid"].encode()
+    one = struct.pack(">Q", 1)
+    stock.ask(REGISTER, {XID: xid, MODE: one, RESOURCE: b"db", CLIENT_KEY: one})
+    for _ in range(1200):  # the first transaction is not on the archive's first page
+        w.api(f"transactions/{w.api('transactions', {'name': 'filler'})['xid']}/commit", {})
+    w.stop(signal.SIGKILL)
+    w.start()
+    w.stop()
+    with tarfile.open(FIXTURE, "w:xz", format=tarfile.USTAR_FORMAT) as tar:
+        for path in sorted(Path(w.data).glob("treaty.db*")):
+            tar.add(path, path.name)
+
+
+def start_on_the_fixture(w: World, *flags: str) -> None:
+    os.mkdir(w.data, 0o700)
+    output("tar", "--no-same-owner", "-xf", FIXTURE, "-C", w.data)
+    w.start(*flags)
+
+
+def the_first_key_is_confirmed_and_refuses_strangers(w: World) -> None:
+    w.start()
+    connected = Program(w, "stock")
+    check_equal("without keys, it is admitted", connected.refusal, "")
+    path = w.folder + "/relay.key"
+    create = ["key", "create", "relay", "--out", path]
+    done = w.treaty(*create)
+    check("a script needs --yes", done.returncode == 2 and "stock (i1)" in done.stderr and "--yes" in done.stderr, done)
+    status, problem = w.request("applications/relay/keys", {})
+    check("so does the API", status == 409 and "stock" in problem["detail"], problem)
+    for answer in "no", "yes":
+        check("there is no key yet", not os.path.exists(path) and not w.api("applications/relay/keys")["keys"])
+        keyboard, terminal = os.openpty()
+        os.write(keyboard, answer.encode() + b"\n")
+        subprocess.run([w.program, *create], stdin=terminal, env=w.environment(), capture_output=True, check=False)
+    for _ in "before", "after a restart":
+        check("a stranger is refused", all(REMEDY in refusal(w, name) for name in ("other", "stock")))
+        check_equal("the doctor", doctor(w), [("ok", "each agent needs a key")])
+        restart(w)
+    connected.close()
+
+    def revoke(application: str, *flags: str) -> subprocess.CompletedProcess[str]:
+        [key] = w.api(f"applications/{application}/keys")["keys"]
+        return w.treaty("key", "revoke", application, key["key_id"], *flags)
+
+    w.good("key", "create", "stock")
+    check("a revoked key lets nobody in", revoke("stock").returncode == 0 and REMEDY in refusal(w, "stock"))
+    w.good("key", "create", "stock")
+    revoke("stock", "--allow-unsigned")
+    restart(w)
+    check("unless that is asked for", not refusal(w, "stock") and refusal(w, "other") and "stock" in doctor(w)[0][1])
+    check("the last key stays", "--allow-unsigned" in revoke("relay").stderr)
+    revoke("relay", "--allow-unsigned")
+    check_equal("without it, everybody is admitted", refusal(w, "other"), "")
+    w.good("key", "create", "relay", "--yes")
+    check("a new first key makes no exception", REMEDY in refusal(w, "stock"))
+
+
+def a_key_from_a_file_refuses_strangers(w: World) -> None:
+    key = Path(w.folder, "credentials/relay.key")
+    key.parent.mkdir()
+    key.touch(0o600)
+    key.write_text(f"key_id = first\nsecret = {'A' * 43}\n")
+    w.start(f"--credentials-dir={key.parent}")
+    check("at first", REMEDY in refusal(w, "other"))
+    restart(w)
+    check("and after a restart", REMEDY in refusal(w, "other"))
+
+
+def an_upgraded_store_admits_what_it_has_served(w: World) -> None:
+    def listed() -> list[str]:
+        return sorted(w.api("setup")["keyless_applications"])
+
+    start_on_the_fixture(w)
+    until("its transactions name two", lambda: listed() == ["nightly", "stock"])
+    check("an idle agent reconnects", not refusal(w, "idle") and "must sign" in refusal(w, "relay"))
+    restart(w)
+    check_equal("the list is stored", listed(), ["idle", "nightly", "stock"])
+    check("the doctor names each", all(f" {name}," in str(doctor(w)) for name in listed()), doctor(w))
+    w.good("key", "create", "stock")
+    check("until it has a key", "must sign" in refusal(w, "stock") and listed() == ["idle", "nightly"])
+    w.stop()
+    for command in "check", "dump":
+        w.good("store", command, w.data)
+
+
+def an_upgraded_store_that_requires_keys_has_served_nobody(w: World) -> None:
+    start_on_the_fixture(w, "--agents-auth=required")
+    restart(w)
+    check("even its old applications are refused", REMEDY in refusal(w, "nightly"))
+
+
+CASES = (
+    the_first_key_is_confirmed_and_refuses_strangers,
+    a_key_from_a_file_refuses_strangers,
+    an_upgraded_store_admits_what_it_has_served,
+    an_upgraded_store_that_requires_keys_has_served_nobody,
+)
+for case in [record] if "--record" in sys.argv else select_cases(CASES, sys.argv[3:]):
+    world = World(*sys.argv[1:3])
+    case(world)
+    world.kill()
+    shutil.rmtree(world.folder)

@@ -22,7 +22,6 @@
 #define START_WAIT_MS 120000
 #define WORDS_MAX     24
 #define VARIABLES_MAX 128
-#define PASSWORD_FILE "console-password" /* also marks the directory as ours */
 #define TOKEN_FILE    "dev-token"
 
 /* "" without memory. */

@@ -32,6 +32,8 @@ bool dev_coordinator_runs(struct dev_coordinator *c);
 /* `discard`: also delete the directory, unless the user has named it. */
 void dev_coordinator_stop(struct dev_coordinator *c, bool discard);
 
+#define PASSWORD_FILE "console-password" /* also marks the directory as ours */
+
 /* The path of a file in the directory. */
 const char *dev_coordinator_file(const struct dev_coordinator *c,
 				 const char *name);

@@ -294,10 +294,17 @@ static int publish_addresses(struct dev_session *s, struct buf *why)
 		return E_NOMEM;
 
 	buf_init(&text, &config->arena.as_mem);
-	buf_printf(
-		&text,
-		"treaty dev: ready\n  console      http://%s/console/#admin=%s\n  coordinator  http://%s, agents %s\n",
-		c->http, c->password, c->http, config->coordinator);
+	buf_printf(&text,
+		   "treaty dev: ready\n  console      http://%s/console/",
+		   c->http);
+	/* Anything but a terminal may be a log that others read. */
+	if (isatty(STDERR_FILENO))
+		buf_printf(&text, "#admin=%s", c->password);
+	else
+		buf_printf(&text, ", as admin with the password in %s",
+			   dev_coordinator_file(c, PASSWORD_FILE));
+	buf_printf(&text, "\n  coordinator  http://%s, agents %s\n", c->http,
+		   config->coordinator);
 	for (size_t i = 0; i < s->proxy->n_databases; i++) {
 		buf_printf(&text, "  database %-3zu ", i + 1);
 		run_put_url(&text, &s->clients, s->proxy, i, false);

@@ -1,7 +1,7 @@
 /* The link of `treaty dev` logs in: dev_link.mjs CONSOLE_OUT TREATY */
 import { strict as assert } from 'node:assert';
 import { spawn } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Browser, text } from './browser.mjs';
@@ -15,7 +15,8 @@ dev.stderr.on('data', (data) => (said += data));
 let web;
 try {
 	await until('treaty dev is ready', () => said.includes('variables'));
-	const link = /console +(\S+)/.exec(said)[1];
+	const [, base, file] = /console +(\S+), .* password in (.*)/.exec(said); // only a terminal gets the link
+	const link = `${base}#admin=${readFileSync(file, 'ascii').trim()}`;
 	web = new Browser(new URL(link).origin);
 	await web.launch(out);
 	const stale = await web.open();

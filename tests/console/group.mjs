@@ -8,7 +8,7 @@
  */
 import { strict as assert } from 'node:assert';
 import { spawn } from 'node:child_process';
-import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
+import { chmodSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -72,7 +72,7 @@ async function look() {
 	web = new Browser('http://127.0.0.1:', folderOf(shots));
 	await web.launch(out);
 	const page = await web.open('en', 'light');
-	const once = await until('the first password', () => /one-time password: (\S+)/.exec(a.said)?.[1]);
+	const once = await until('the first password', () => readFileSync(join(folder, 'a', 'admin-password'), 'ascii'));
 
 	await page.goto(`${a.base}/console`);
 	await logIn(page, once);

@@ -1,6 +1,7 @@
 /* Those who use the console: the first login, users with roles, and what each
  * role sees and may not do. */
 import { strict as assert } from 'node:assert';
+import { readFileSync } from 'node:fs';
 import { login, text } from './browser.mjs';
 
 const PASSWORDS = {
@@ -17,18 +18,18 @@ async function choosePassword(page, old, next) {
 	await page.locator('button[type=submit]').click();
 }
 
-/* The one-time password stands in what treatyd said at its first start, lets
+/* The one-time password stands in a file after treatyd's first start, lets
  * one in once, and has to be changed before anything else. */
 export async function firstLogin(world, web) {
-	const once = /one-time password: (\S+)/.exec(world.said);
-	assert.ok(once, `no one-time password in:\n${world.said}`);
+	const once = readFileSync(`${world.data}/admin-password`, 'ascii');
+	assert.ok(!world.said.includes(once), 'the log has the password');
 	const page = await web.open('en', 'light');
 	await page.goto(`${world.base}/console/topics`);
 	await page.locator('form.card').waitFor();
 	await login(page, 'admin', 'a guess');
 	await page.locator('form.card [role=alert]').waitFor();
 	assert.equal(await page.locator('nav').count(), 0);
-	await login(page, 'admin', once[1]);
+	await login(page, 'admin', once);
 	await page.locator('input[autocomplete=new-password]').first().waitFor();
 	await web.picture(page, 'password-en');
 	await web.audit(page, 'password');
@@ -36,7 +37,7 @@ export async function firstLogin(world, web) {
 	await fields.nth(0).fill('one thing and another');
 	await fields.nth(1).fill('another thing and one');
 	assert.ok(await page.locator('button[type=submit]').isDisabled());
-	await choosePassword(page, once[1], PASSWORDS.admin);
+	await choosePassword(page, once, PASSWORDS.admin);
 	await page.locator('.empty').waitFor(); // the page that was asked for: no topics
 	assert.ok(page.url().endsWith('/console/topics'));
 	assert.match(await text(page, '.person'), /admin/);

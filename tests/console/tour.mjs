@@ -61,10 +61,11 @@ async function menu(page, name, wait) {
 
 async function enter(page) {
 	await page.goto(web.base);
-	await login(page, 'admin', found(/one-time password (\S+)/));
+	const once = readFileSync(found(/one-time password in (.*)/), 'ascii');
+	await login(page, 'admin', once);
 	const fields = page.locator('input[autocomplete=new-password]');
 	await fields.first().waitFor();
-	await page.locator('input[autocomplete=current-password]').fill(found(/one-time password (\S+)/));
+	await page.locator('input[autocomplete=current-password]').fill(once);
 	await fields.nth(0).fill(PASSWORD);
 	await fields.nth(1).fill(PASSWORD);
 	await page.locator('button[type=submit]').click();

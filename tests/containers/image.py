@@ -111,12 +111,18 @@ def a_bare_first_start_makes_its_credentials(folder):
     process = bare.spawn(stderr=subprocess.PIPE)
     bare.wait_until_healthy()
     check("it makes a key", "secret" in bare.output("treaty", "key", "create", "order"))
+    check(
+        "the manual's command gives a password",
+        "one-time password: " in bare.output("treaty", "user", "set", "admin", "--reset-password"),
+    )
     for program in "treaty-proxy", "treaty-relay":
         bare.output(program, "--version")
     bare.output("treaty", "dev", "--", "treaty", "tx", "list")
     stop(process)
     log = process.stderr.read()
-    check("it prints a password, and warns of nothing", "one-time password" in log and "level=warn" not in log, log)
+    warnings = [line for line in log.splitlines() if "level=warn" in line]
+    check("it only names the password's file", len(warnings) == 1 and "file=admin-password" in warnings[0], log)
+    check("it prints no password", "password: " not in log, log)
 
 
 def the_proxy_undoes_a_write(containers: dict[str, Container], token: str) -> None:

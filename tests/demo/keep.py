@@ -54,7 +54,8 @@ def look(text):
     there = dict(re.findall(r"^  (\S+:\d+)  (hung|undecided)", text, re.M))
     if sorted(there.values()) != ["hung", "hung", "undecided"]:
         sys.exit("what is there is not told:\n" + text)
-    log_in(console, re.search(r"one-time password (\S+)", text)[1])
+    with open(re.search(r"one-time password in (.*)", text)[1], encoding="ascii") as f:
+        log_in(console, f.read())
     api = console + "api/v1/transactions"
     folder = re.search(r"TREATY_DATA_DIR=(\S+)", text)[1]
     with open(folder + "/token", encoding="ascii") as f:

@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import shlex
 import subprocess
 import sys
@@ -137,12 +136,11 @@ class SaleStack(Stack):
 
     def invitation(self) -> str:
         """What --keep prints."""
-        password = re.search(r"one-time password: (\S+)", self.said())
-        console = ask("GET", self.url["treatyd"] + "/")[0] != 404 and password
+        console = ask("GET", self.url["treatyd"] + "/")[0] != 404
         return (
             "\nStill running. "
             + (
-                f"The console is at {self.url['treatyd']}/\nLog in as admin with the one-time password {console[1]}\n"
+                f"The console is at {self.url['treatyd']}/\n{self.login_hint()}"
                 if console
                 else ""
             )

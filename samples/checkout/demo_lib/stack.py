@@ -1,8 +1,8 @@
 """treatyd, three services and their databases: start, kill, restart, ask."""
 import contextlib
+import glob
 import json
 import os
-import re
 import select
 import shlex
 import shutil
@@ -389,9 +389,7 @@ class Stack:
         else:
             print("\nStill running. The console is at "
                   f"{self.url[treatyd]}/")
-        said = re.search(r"one-time password: (\S+)", self.said())
-        if said:
-            print(f"Log in as admin with the one-time password {said[1]}")
+        print(self.login_hint(), end="")
         print("There you find\n  " + "\n  ".join(left))
         print("The services, which the demo restarts if you kill them:")
         for name in (*self.services, *self.hearers):
@@ -452,6 +450,14 @@ class Stack:
         print(f"{process.name} does not start again, see {process.log}",
               flush=True)
         return False
+
+    def login_hint(self) -> str:
+        """A line that tells admin how to log in. Only a terminal gets the password."""
+        for path in glob.glob(f"{glob.escape(self.dir)}/*/admin-password"):
+            with open(path, encoding="ascii") as f:
+                password = f.read() if sys.stdout.isatty() else f"in {path}"
+            return f"Log in as admin with the one-time password {password}\n"
+        return ""
 
     def said(self):
         """The log of treatyd."""

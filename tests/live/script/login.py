@@ -35,23 +35,18 @@ def check(what, true, *said):
 
 
 class Treatyd:
-    def __init__(self, folder, journal=False):
+    def __init__(self, folder):
         self.folder, self.data = folder, os.path.join(folder, "data")
         self.log = os.path.join(folder, "log")
-        self.port, self.journal = free_port(), journal
-        # What a desktop's shell inherits is not about our standard error.
-        self.env = {**os.environ, "JOURNAL_STREAM": "8:1"}
+        self.port = free_port()
 
-    def start(self, *more):
+    def start(self, *more, terminal=None):
         with open(self.log, "ab") as log:
-            if self.journal:  # as systemd says it, of the very file
-                st = os.fstat(log.fileno())
-                self.env["JOURNAL_STREAM"] = "%d:%d" % (st.st_dev, st.st_ino)
             self.process = subprocess.Popen(
                 [treatyd, "--data-dir", self.data, "--agents-listen",
                  "tcp://127.0.0.1:0", "--http-listen",
                  "127.0.0.1:%d" % self.port, "--log-level", "debug", *more],
-                stderr=log, env=self.env)
+                stderr=terminal or log)
         atexit.register(self.process.kill)  # however the test ends
         end = time.monotonic() + 90
         while time.monotonic() < end and self.process.poll() is None:
@@ -108,18 +103,20 @@ class Treatyd:
 
 def first_login(d):
     """The one-time password opens nothing but the way to another."""
-    said = re.findall(r"one-time password: (\S+)", d.said())
-    check("said once", len(said) == 1, said)
-    check("not in a line of the log", not any(
-        said[0] in line for line in d.said().split("\n")
-        if line.startswith("time=")))
+    path = d.data + "/admin-password"
+    with open(path, encoding="ascii") as f:
+        said = [f.read()]
+    check("mode", os.stat(path).st_mode & 0o777 == 0o600)
+    check("the log names the file", "file=admin-password" in d.said())
     session = d.log_in("admin", said[0])
     check("first login", session)
+    check("it stays until then", os.path.exists(path))
     check("must change", d.ask("GET", "/api/v1/users", **session)[1].get(
         "code") == "password_change_required")
     status = d.ask("POST", "/api/v1/me/password",
                    {"old": said[0], "new": PASSWORD}, **session)[0]
     check("changed", status == 200, status)
+    check("the file is gone", not os.path.exists(path))
     check("over", d.log_in("admin", said[0]) is None)
     return said[0], session
 
@@ -174,7 +171,7 @@ def restart(d, session, token, how):
                                token)[0] == 200)
     check("users stay", d.as_local("GET", "/api/v1/users")[1]["users"][0][
         "must_change"] is False)
-    check("no second admin", d.said().count("one-time password:") == 1)
+    check("no second admin", d.said().count("created the user") == 1)
 
 
 def ended_sessions_stay_ended(d, session):
@@ -231,7 +228,7 @@ def below_a_base_path(d):
 
 def search(d, secrets):
     """Nowhere where somebody else could read it."""
-    places = {"log": re.sub(r"one-time password: \S+", "", d.said()).encode()}
+    places = {"log": d.said().encode()}
     for path in ("/metrics", "/api/v1/audit?limit=1000", "/api/v1/users",
                  "/api/v1/tokens", "/api/v1/stats"):
         answer = d.as_local("GET", path)[1]
@@ -275,7 +272,7 @@ def planted(data):
 
 
 def from_a_file(folder):
-    """The first password is in a file; under systemd it is put into one."""
+    """The first password is in a file."""
     os.mkdir(folder)
     secret = os.path.join(folder, "password")
     with open(secret, "w", encoding="ascii") as f:
@@ -303,22 +300,25 @@ def from_a_file(folder):
               "admin_password_file" in done.stderr, done.stderr)
 
 
-def journal(folder):
+def on_a_terminal(folder):
     os.mkdir(folder)
-    d = Treatyd(folder, journal=True)
-    d.start()
-    path = d.data + "/admin-password"
-    with open(path, encoding="ascii") as f:
-        once = f.read().strip()
-    check("not in the journal", once not in d.said())
-    check("mode", os.stat(path).st_mode & 0o777 == 0o600)
-    session = d.log_in("admin", once)
-    check("in the file", session)
-    check("it stays until then", os.path.exists(path))
-    d.ask("POST", "/api/v1/me/password", {"old": once, "new": PASSWORD},
-          **session)
-    check("it is gone", not os.path.exists(path))
-    d.stop()
+    d = Treatyd(folder)
+    screen, terminal = os.openpty()
+    d.start(terminal=terminal)
+    text = ""
+    while "shown only once" not in text:
+        text += os.read(screen, 65536).decode()
+    once = re.search(r"one-time password: (\S+)", text)[1]
+    check("it logs in", d.log_in("admin", once))
+    check("no file has it", not os.path.exists(d.data + "/admin-password"))
+    d.stop(signal.SIGKILL)
+
+    subprocess.run([treaty, "dev", "--port=%d" % free_port(), "--data-dir", folder + "/dev", "--", "true"],
+                   stdin=subprocess.DEVNULL, stderr=terminal, timeout=90, check=True)
+    while "variables" not in text:
+        text += os.read(screen, 65536).decode()
+    with open(folder + "/dev/console-password", encoding="ascii") as f:
+        check("treaty dev prints its link", "/console/#admin=" + f.read().strip() in text, text)
 
 
 def command(d):
@@ -393,7 +393,7 @@ def sessions_and_secrets(folder):
 
 
 def main():
-    cases = (sessions_and_secrets, from_a_file, journal)
+    cases = (sessions_and_secrets, from_a_file, on_a_terminal)
     with tempfile.TemporaryDirectory(prefix="treaty-login-") as folder:
         for case in select_cases(cases, sys.argv[3:]):
             case(os.path.join(folder, case.__name__))

@@ -128,12 +128,13 @@ def without_a_command_it_serves_until_ctrl_c():
     variables, url, password = (
         dev.says(r"variables +(.*)\n"),
         dev.says(r"(http:\S+)/console"),
-        dev.says(r"#admin=(\w+)"),
+        Path(dev.says(r"the password in (.*)\n")).read_text().strip(),
     )
+    check("a log does not get the password", password not in dev.text())
     subprocess.run(["sh", "-ec", f"{variables}{PRELUDE} write elsewhere"], check=True)
     check("the API needs a token", http_status(url + "/api/v1/transactions") == "401")
     check(
-        "the link's password logs in",
+        "the file's password logs in",
         http_status(url + "/api/v1/login", "--json", json.dumps({"user": "admin", "password": password})) == "200",
     )
     for port in set(re.findall(r"127\.0\.0\.1:(\d+)", dev.text())):

@@ -312,6 +312,8 @@ struct request {
 	struct bytes business_key;
 	/* BEGIN, SAGA_START: libtreaty made that key up, for its own retries. */
 	bool generated_key;
+	/* BEGIN: a caller may have chosen that key, or a package made it up (recall.h). */
+	bool doubtful_key;
 	/* SAGA_START: given once by an .application, whatever the machine. BEGIN
 	 * of a plain transaction has the same in .business_key. */
 	struct bytes request_key;

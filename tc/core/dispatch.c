@@ -177,6 +177,7 @@ static int handle_begin(struct core *c, const struct request *rq)
 	const char *what;
 	struct answer a;
 	struct gtx *g;
+	uint64_t doubtful_until_ms;
 	int rc = check_begin(c, rq, &what);
 
 	if (rc == E_NOMEM)
@@ -194,7 +195,8 @@ static int handle_begin(struct core *c, const struct request *rq)
 		return request_refuse_full(c, rq, NULL, KEYS_FULL);
 	if (!ids_have(&c->ids, numbers_for(c, rq)))
 		return request_park(c, rq);
-	rc = begin_gtx(&g, c, rq);
+	doubtful_until_ms = recall_put_doubt(c, rq);
+	rc = fx_ok(&c->fx) ? begin_gtx(&g, c, rq) : E_NOMEM;
 	if (rc != OK)
 		return rc;
 	a = answer_about(rq, OK, g);
@@ -209,6 +211,7 @@ static int handle_begin(struct core *c, const struct request *rq)
 	}
 	roll_add(&c->roll, g->party.number, g);
 	request_key_add(c, g);
+	c->recalls.doubtful_until_ms = doubtful_until_ms;
 	timer_set(c, &g->timer, c->now_ms + g->timeout_ms);
 	c->stats.begun++;
 	c->stats.messages += g->kind == KIND_MESSAGE;

@@ -52,26 +52,45 @@ static bool has_form(struct bytes key, const char *form)
 	return true;
 }
 
-/* A package makes up a key for each begin. Those of version 0.9.0 lack the prefix of a resend
- * key, and would fill the key table within hours. */
-static bool is_made_up(const struct http_call *call)
+static bool body_has(const struct http_call *call, const char *text)
 {
-	static const struct {
-		const char *agent, *form;
-	} packages[] = {
-		{ "", "xxxxxxxxxxxx4xxxxxxxxxxxxxxxxxxx" },     /* Python */
-		{ "", "xxxxxxxx-xxxx-4xxx-xxxx-xxxxxxxxxxxx" }, /* TypeScript */
-		{ "treaty-java", "xxxxxxxx-xxxx-4xxx-xxxx-xxxxxxxxxxxx" },
-		{ "Go-http-client/1.1", "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx" },
-		{ "Go-http-client/2.0", "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx" },
-	};
+	return memmem(call->body.data, call->body.len, text, strlen(text));
+}
 
-	for (size_t i = 0; i < ARRAY_LEN(packages); i++)
-		if (bytes_equal(call->user_agent,
-				bytes_of(packages[i].agent)) &&
-		    has_form(call->idempotency_key, packages[i].form))
-			return true;
-	return false;
+/*
+ * A package makes up a key for each begin. Those of version 0.9.0 lack the prefix of a resend
+ * key, and would fill the key table within hours. A caller can choose a key of the same form,
+ * so the form and the User-Agent only raise a doubt. The packages for Java, Go and Python let
+ * nobody choose, and each has a mark of its own. That for TypeScript sends both kinds alike.
+ */
+static void classify_key(const struct http_call *call, struct request *request)
+{
+	const struct bytes key = call->idempotency_key,
+			   agent = call->user_agent;
+
+	if (has_form(key, "xxxxxxxx-xxxx-4xxx-xxxx-xxxxxxxxxxxx")) {
+		request->generated_key =
+			bytes_equal(agent, BYTES("treaty-java"));
+		request->doubtful_key = agent.len == 0;
+	} else if (agent.len == 0 &&
+		   has_form(key, "xxxxxxxxxxxx4xxxxxxxxxxxxxxxxxxx")) {
+		/* Python's writes the head itself. http.client puts the length first. */
+		request->generated_key =
+			call->type_before_length &&
+			bytes_equal(call->accept_encoding, BYTES("identity")) &&
+			bytes_has_prefix(call->body, BYTES("{\"name\":\"")) &&
+			body_has(call, ",\"ordered\":false");
+		request->doubtful_key = !request->generated_key;
+	} else if (bytes_has_prefix(agent, BYTES("Go-http-client/")) &&
+		   has_form(key, "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx") &&
+		   bytes_has_prefix(call->body, BYTES("{\"application\":")) &&
+		   body_has(call, ",\"business_key\":")) {
+		/* Go's sends all five members, sorted, and null for false. */
+		request->generated_key =
+			body_has(call, ",\"ordered\":null,\"timeout_ms\":");
+		request->doubtful_key =
+			body_has(call, ",\"ordered\":true,\"timeout_ms\":");
+	}
 }
 
 enum http_verdict http_begin(const struct http_api *api, struct http_call *call,
@@ -92,8 +111,8 @@ enum http_verdict http_begin(const struct http_api *api, struct http_call *call,
 				     .timeout_ms = body.timeout_ms,
 				     .ordered = body.ordered,
 				     .business_key = call->idempotency_key,
-				     .generated_key = is_made_up(call),
 				     .traceparent = call->traceparent };
+	classify_key(call, request);
 	/* It only tells one key from the same with another content. */
 	return request->business_key.len == 0 ||
 			       http_content(call, answer, &request->content)

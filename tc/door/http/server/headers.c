@@ -72,6 +72,8 @@ static enum MHD_Result see_header(void *ctx, enum MHD_ValueKind kind,
 	for (size_t i = 0; i < ARRAY_LEN(known); i++) {
 		if (is_named(name, known[i].name)) {
 			keep(h, &known[i], value);
+			if (h->http->content_type.data && h->lengths == 0)
+				h->http->type_before_length = true;
 			return MHD_YES;
 		}
 	}

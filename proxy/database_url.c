@@ -339,7 +339,10 @@ static const char *read_mysql_url(struct database_url *u,
 	if (m.tls[MYSQL_URL_PEER_FP] || m.tls[MYSQL_URL_PEER_FP_LIST] ||
 	    m.tls[MYSQL_URL_CRLPATH])
 		return "tls_peer_fp, tls_peer_fp_list and ssl_crlpath are not supported; use ssl_ca and ssl_crl";
-	h->tls_mode = m.wants_tls ? UPSTREAM_TLS_REQUIRE : UPSTREAM_TLS_OFF;
+	if (m.wants_tls)
+		h->tls_mode = UPSTREAM_TLS_REQUIRE;
+	else if (!h->socket && !m.tls[MYSQL_URL_SSL])
+		h->tls_mode = UPSTREAM_TLS_PREFER;
 	u->trust.ca_file = m.tls[MYSQL_URL_CA];
 	u->trust.ca_dir = m.tls[MYSQL_URL_CAPATH];
 	u->trust.crl_file = m.tls[MYSQL_URL_CRL];

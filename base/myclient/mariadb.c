@@ -128,6 +128,18 @@ const char *myclient_set_tls(MYSQL *conn, const struct mysql_url *url)
 	return NULL;
 }
 
+/* Connector/C cannot just prefer TLS: asked for it by a server without, it would send the password
+ * of caching_sha2_password in clear. */
+bool myclient_missed_tls(MYSQL *conn, const struct mysql_url *url, size_t host)
+{
+	const char *name = url->hosts[host].name;
+
+	return name && strcmp(name, "localhost") != 0 && !url->wants_tls &&
+	       !url->tls[MYSQL_URL_SSL] &&
+	       (conn->server_capabilities & CLIENT_SSL) &&
+	       !mysql_get_ssl_cipher(conn);
+}
+
 const char *myclient_tls(MYSQL *conn, size_t i)
 {
 	const char *text = NULL;

@@ -50,6 +50,9 @@ unsigned long myclient_server_version(MYSQL *conn);
 /* Applies the URL's TLS parameters, before connecting. Returns NULL, or the name
  * of a parameter that the library does not support. */
 const char *myclient_set_tls(MYSQL *conn, const struct mysql_url *url);
+/* After an attempt to connect to that host, failed or not: whether it has passed over TLS that the
+ * server offers and the URL does not turn off. Then connect again, with wants_tls. */
+bool myclient_missed_tls(MYSQL *conn, const struct mysql_url *url, size_t host);
 /* The value of mysql_url_tls[i] that gives another connection the TLS settings
  * of this one. NULL: none, or this connection has no TLS. */
 const char *myclient_tls(MYSQL *conn, size_t i);

@@ -177,6 +177,13 @@ const char *myclient_set_tls(MYSQL *conn, const struct mysql_url *url)
 	return NULL;
 }
 
+/* SSL_MODE_PREFERRED has taken it. */
+bool myclient_missed_tls(MYSQL *conn, const struct mysql_url *url, size_t host)
+{
+	(void)conn, (void)url, (void)host;
+	return false;
+}
+
 const char *myclient_tls(MYSQL *conn, size_t i)
 {
 	const char *text = NULL;

@@ -30,7 +30,6 @@ settings.configure(
             "PORT": URL.port,
             "USER": URL.username,
             "PASSWORD": URL.password or "",
-            "OPTIONS": {"ssl_disabled": True} if URL.scheme == "mysql" else {},  # as behind the proxy
             "CONN_MAX_AGE": None if WAY == "kept" else 0,
         }
     },

@@ -195,7 +195,7 @@ class Bench:
                 self.stack.callback(daemon.kill)
                 daemon.says("agent ready" if is_postgresql else "proxy ready")
                 site.daemon_pids.append(daemon.process.pid)
-            login = "user=treaty&password=treaty&sslMode=DISABLED&allowPublicKeyRetrieval=true"
+            login = "user=treaty&password=treaty&allowPublicKeyRetrieval=true"
             site.urls.append(f"jdbc:{server.scheme}://127.0.0.1:{port}/{name}_{side}?{login}")
             site.shells.append(sql)
         return site

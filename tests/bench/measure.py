@@ -16,6 +16,9 @@ from typing import Any, NamedTuple
 sys.path.insert(0, str(Path(__file__).parents[1] / "live/script"))
 from fixture import check, free_port, listens, until  # noqa: E402
 
+# Some drivers take TLS when it is offered and others do not, which would make rows incomparable.
+os.environ["SERVERS_TLS"] = "no"
+
 ROOT = Path(__file__).resolve().parents[2]
 treaty = ""  # the command, set by who begins
 

@@ -483,6 +483,11 @@ static int connect_to(MYSQL *conn, const struct mysql_url *d, bool for_app,
 		return error_set(
 			error, E_IO, DB_OTHER, "", 0,
 			"the server offers no TLS, which the DSN asks for");
+	return OK;
+}
+
+static int set_up_session(MYSQL *conn, bool for_app, struct db_error *error)
+{
 	/* A server ignores the handshake's collation if it does not know it, as
 	 * older MariaDB servers do not know libmysqlclient's. */
 	if (mysql_query(conn, "SET NAMES utf8mb4") ||
@@ -511,10 +516,19 @@ int my_open(struct db **out, const struct mem *mem, const char *dsn,
 			error, rc, DB_OTHER, "", 0,
 			"expected mysql://user:password@host:port/database?socket=/path&ssl_ca=/path");
 	}
-	conn = myclient_new();
-	rc = conn ? connect_to(conn, &d, for_app, error)
-		  : error_set(error, E_NOMEM, DB_OTHER, "", 0, "out of memory");
+	for (;;) {
+		conn = myclient_new();
+		rc = conn ? connect_to(conn, &d, for_app, error)
+			  : error_set(error, E_NOMEM, DB_OTHER, "", 0,
+				      "out of memory");
+		if (!conn || !myclient_missed_tls(conn, &d, 0))
+			break;
+		mysql_close(conn);
+		d.wants_tls = true;
+	}
 	arena_fini(&arena);
+	if (rc == OK)
+		rc = set_up_session(conn, for_app, error);
 	if (rc == OK)
 		rc = db_of_mysql(&db, mem, conn, error);
 	if (!db) {

@@ -912,6 +912,18 @@ def connector_c_prepares_and_executes_in_one_trip():
     lib.mysql_close(conn)
 
 
+def every_connection_of_the_proxy_takes_tls_that_is_offered():
+    admin.run("CREATE USER offered IDENTIFIED BY 'secret'", "GRANT ALL ON *.* TO offered")
+    own = Recorder(urlsplit(DIRECT).port)
+    p = w.proxy(databases=[f"mysql://offered:secret@127.0.0.1:{own.port}/test"])
+    with rolled_back() as xid:
+        done = w.attempt(p.dsn["mysql"], f"SET treaty_xid = '{xid}'; DELETE FROM t; SHOW STATUS LIKE 'Ssl_version'")
+        check("the client's session", "TLS" in done.stdout, done)
+    p.stop()
+    sent = b"".join(s.up for s in own.sessions)
+    check("no statement went in clear", sent and b"undo_log" not in sent and b"DELETE" not in sent, sent[:2000])
+
+
 def authentication_passes_with_tls_on_either_side():
     password = "not-to-be-seen"
     if admin.mariadb:
@@ -1028,6 +1040,7 @@ ONCE = [
     a_wait_for_a_global_lock_can_be_ended,
     mysqldb_begins_with_autocommit_off,
     connector_c_prepares_and_executes_in_one_trip,
+    every_connection_of_the_proxy_takes_tls_that_is_offered,
 ]
 LONG = [large_messages_pass_and_stream]
 # It empties MySQL's authentication cache, without which Client cannot log in.

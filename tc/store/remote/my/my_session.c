@@ -66,6 +66,13 @@ static int connect_to(struct remote_link *l, const struct mysql_url *u,
 			unsupported);
 	rc = mylink_check(l, "connecting", s->conn,
 			  myclient_connect(s->conn, limit, &login));
+	if (rc == OK && myclient_missed_tls(s->conn, u, host)) {
+		struct mysql_url encrypted = *u;
+
+		encrypted.wants_tls = true;
+		mysql_close(s->conn);
+		return connect_to(l, &encrypted, host, password);
+	}
 	if (rc == OK && u->wants_tls && !mysql_get_ssl_cipher(s->conn))
 		return remote_link_refuse(l, E_AGAIN, "connecting",
 					  "the server offers no TLS", "");

@@ -35,8 +35,8 @@ BEGIN
   PERFORM treaty_at.fail_again();
 END $$;
 
--- Precedes a text without an xid that ends its own transactions. No client can probe inside it, so only the
--- extension's hook, which this loads, can make its conditions wait.
+-- Precedes a text without an xid that ends its own transactions, or that cannot be split. No client can probe
+-- inside it, so only the extension's hook, which this loads, can make its conditions wait.
 CREATE OR REPLACE FUNCTION treaty_at.require_hook() RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
   IF treaty_at.is_native() THEN
@@ -47,9 +47,9 @@ BEGIN
   IF NOT treaty_at.keeps_former_rows() OR treaty_at.reads_setting() = 'undecided' THEN
     RETURN true;
   END IF;
-  RAISE 'refused: this procedure or text controls its own transactions, so its conditions could miss a row that a'
-    ' global transaction has changed and then restores'
-    USING ERRCODE = 'feature_not_supported', HINT = 'Send BEGIN and COMMIT as statements of their own, install the'
+  RAISE 'refused: this procedure or text controls its own transactions or cannot be split, so its conditions could'
+    ' miss a row that a global transaction has changed and then restores'
+    USING ERRCODE = 'feature_not_supported', HINT = 'Send each statement, also BEGIN and COMMIT, by itself, install the'
       ' extension, or run it on a connection without Treaty during "treaty at drain".';
 END $$;
 

@@ -68,15 +68,15 @@ static bool has_body(const struct parser *p, size_t at)
 	return false;
 }
 
-/* A body's own semicolons do not end it. SQLite's trigger ends at END behind a
- * semicolon; a body in the others takes the rest of the text, but in
- * PostgreSQL it is a string unless it starts with BEGIN ATOMIC. */
+/* A body's own semicolons do not end it. SQLite's trigger and PostgreSQL's BEGIN ATOMIC end at
+ * END behind a semicolon, and MySQL's body takes the rest of the text. */
 static bool in_body(const struct parser *p, size_t at, bool begun)
 {
 	if (!begun)
 		return p->dialect == SQL_MYSQL;
-	return p->dialect != SQL_SQLITE || !is(p, at - 1, W_END) ||
-	       p->tokens[at - 2].kind != T_SEMICOLON;
+	return p->dialect == SQL_MYSQL || !is(p, at - 1, W_END) ||
+	       (p->tokens[at - 2].kind != T_SEMICOLON &&
+		(p->dialect != SQL_POSTGRES || !is(p, at - 2, W_ATOMIC)));
 }
 
 /* The semicolon of the statement that starts at `from`, or the end. */

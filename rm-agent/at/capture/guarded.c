@@ -186,18 +186,25 @@ bool guarded_may_apply(struct treaty_at *at, struct bytes sql)
 	       (!has_resource || (at_check_fork(at) == OK && is_supported(at)));
 }
 
-/* Whether the text must reach the server in one piece, and without a transaction around it. */
-static bool must_stay_whole(const struct sql_script *script,
-			    const struct sql_statement *st)
+int guarded_require_hook(struct treaty_at *at)
 {
-	if (st->kind == SQL_UNKNOWN)
-		return may_be_several(script->text);
-	return st->kind == SQL_DDL || st->changes_syntax ||
-	       (st->kind == SQL_TXN && st->verdict == SQL_REFUSE);
+	const int rc = db_command(at->db, "SELECT treaty_at.require_hook()");
+
+	return rc == OK ? OK : at_fail_db(at, rc, "running the statement");
 }
 
-int guarded_choose(struct treaty_at *at, const struct sql_script *script,
-		   enum guarded_way *way)
+/* What the statements of a text do, taken together. */
+struct text_traits {
+	bool guarded;      /* other than by a COPY with the client */
+	bool guarded_copy; /* by such a COPY */
+	bool copies;
+	bool controls; /* the transaction */
+	bool unknown;
+	bool stays_whole; /* the engine cannot run them one by one */
+};
+
+static int find_traits(struct treaty_at *at, const struct sql_script *script,
+		       struct text_traits *out)
 {
 	const enum db_state state = db_state(at->db);
 	/* A query of ours must not precede a SET TRANSACTION or a LOCK TABLE. */
@@ -206,42 +213,65 @@ int guarded_choose(struct treaty_at *at, const struct sql_script *script,
 		(state == DB_IN_TX &&
 		 glance_starts(glance_skip(DIALECT_POSTGRES, script->text),
 			       queries));
-	bool guarded = false, copies = false, controls = false;
+	struct text_traits t = { 0 };
 
-	*way = GUARDED_NO;
-	if (!at->captured || !is_supported(at) ||
-	    behind_barrier_is_own_sql(at, script->text))
-		return OK;
 	for (size_t i = 0; i < script->n_statements; i++) {
 		const struct sql_statement *st = &script->statements[i];
 		const struct bytes text = glance_skip(
 			DIALECT_POSTGRES, sql_text(script, st->span));
-		const int rc = may_ask && !guarded && needs_routines(at, text)
+		const int rc = may_ask && !t.guarded && needs_routines(at, text)
 				       ? load_routines(at)
 				       : OK;
 
-		if (rc != OK || must_stay_whole(script, st))
+		if (rc != OK)
 			return rc;
-		controls |= st->kind == SQL_TXN;
-		copies |= glance_copies_with_client(text);
-		guarded |= is_guarded(at, text);
+		if (glance_copies_with_client(text)) {
+			t.copies = true;
+			t.guarded_copy |= is_guarded(at, text);
+		} else {
+			t.guarded |= is_guarded(at, text);
+		}
+		t.controls |= st->kind == SQL_TXN;
+		t.unknown |= st->kind == SQL_UNKNOWN;
+		t.stays_whole |=
+			st->kind == SQL_TXN && st->verdict == SQL_REFUSE;
+		t.stays_whole |= st->changes_syntax && script->n_statements > 1;
 	}
-	if (script->n_statements == 1 && controls) {
-		const struct bytes text =
-			glance_skip(DIALECT_POSTGRES, script->text);
+	/* The server commits nothing of a text that has a syntax error anywhere. */
+	t.stays_whole |= t.controls && (t.unknown || t.copies);
+	*out = t;
+	return OK;
+}
 
-		guarded |= state != DB_IDLE && controls_savepoint(text);
-		guarded |= state == DB_IN_TX && commits_guarded(at, text);
-	} else if (state == DB_FAILED || (copies && controls) ||
-		   (state == DB_IDLE && script->n_statements == 1 &&
-		    bytes_starts_nocase(
-			    glance_skip(DIALECT_POSTGRES, script->text),
-			    "DECLARE"))) {
-		guarded =
-			false; /* the server has its own error for the first and the last */
-	}
-	if (guarded)
-		*way = copies ? GUARDED_COPY : GUARDED_RUN;
+int guarded_choose(struct treaty_at *at, const struct sql_script *script,
+		   enum guarded_way *way)
+{
+	const enum db_state state = db_state(at->db);
+	const struct bytes text = glance_skip(DIALECT_POSTGRES, script->text);
+	struct text_traits t;
+	int rc;
+
+	*way = GUARDED_NO;
+	if (!at->captured || !is_supported(at) || script->n_statements == 0 ||
+	    behind_barrier_is_own_sql(at, script->text))
+		return OK;
+	/* The server has its own errors for these. */
+	if ((state == DB_FAILED && script->statements->kind != SQL_TXN) ||
+	    (state == DB_IDLE && script->n_statements == 1 &&
+	     bytes_starts_nocase(text, "DECLARE")))
+		return OK;
+	rc = find_traits(at, script, &t);
+	if (rc != OK)
+		return rc;
+	if (t.guarded && (t.stays_whole || t.copies))
+		rc = guarded_require_hook(at);
+	if (rc != OK || t.stays_whole)
+		return rc;
+	if (script->n_statements == 1 && t.controls)
+		t.guarded = (state != DB_IDLE && controls_savepoint(text)) ||
+			    (state == DB_IN_TX && commits_guarded(at, text));
+	if (t.guarded || t.guarded_copy)
+		*way = t.copies ? GUARDED_COPY : GUARDED_RUN;
 	return OK;
 }
 

@@ -10,7 +10,8 @@
  *  - Guarded are writes, locking reads, queries that call a writing routine, and behind a barrier
  *    all queries. The engine also runs savepoints, because an error that waits rewinds to one,
  *    and the COMMIT after a guarded statement.
- *  - DDL and other reads bypass the engine, and so does a text that cannot be split safely.
+ *  - DDL and other reads bypass the engine, unless a statement in the same text is guarded.
+ *  - No probe fits into a text that cannot be split, so its guarded statements need the extension.
  *  - What the server has said about a routine or a text holds for a minute on its connection.
  *
  * All codes are those of at_run_statement().
@@ -34,6 +35,10 @@ bool guarded_may_apply(struct treaty_at *at, struct bytes sql);
 MUST_CHECK int guarded_choose(struct treaty_at *at,
 			      const struct sql_script *script,
 			      enum guarded_way *way);
+
+/* Precedes a text that runs unguarded although it may write or lock. It fails unless the extension's
+ * hook makes the text wait. */
+MUST_CHECK int guarded_require_hook(struct treaty_at *at);
 
 /* Whether the only statement is an UPDATE or DELETE that needs no probe if it finds its row. */
 MUST_CHECK int guarded_is_by_key(struct treaty_at *at,

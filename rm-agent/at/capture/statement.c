@@ -892,8 +892,7 @@ static int run_guarded_alone(struct treaty_at *at, struct at_run *run,
 	if (*has_run)
 		return rc;
 	forget_attempt(at, run);
-	rc = db_command(at->db, "SELECT treaty_at.require_hook()");
-	return rc == OK ? OK : at_fail_db(at, rc, "running the statement");
+	return guarded_require_hook(at);
 }
 
 int capture_run_guarded(struct treaty_at *at, struct at_run *run,

@@ -34,6 +34,7 @@ ROWS = """DELETE FROM card; DELETE FROM account; DELETE FROM loan; DELETE FROM t
 INSERT INTO account VALUES (1, 100, 'open', 1), (2, 100, 'open', 2)"""
 CLOSE = "UPDATE account SET state = 'closed' WHERE id = 1"
 RAISE = "UPDATE account SET balance = 1000 WHERE id = 1"
+REVOKE = "DELETE FROM account WHERE state = 'open'"
 LOAN = "INSERT INTO loan VALUES (7, 500)"
 READ = "SELECT balance FROM account WHERE id = 1"
 STATE = "SELECT state FROM account WHERE id = 1"
@@ -62,8 +63,8 @@ class Setup:
             self.db.root.sql(f"SELECT treaty_at.set_native({library})")
             self.is_native = library != "NULL"
             print(f"  {kind}, extension: {self.is_native}", flush=True)
-            if kind == "library":
-                client = Library(self.db)
+            if kind in ("library", "own role"):
+                client = Library(self.db) if kind == "library" else Library(self.db, self.db.dsn)
                 client.join("outside")
             else:
                 client = Session(self.lenient) if kind == "lenient" else self.db.joined("")
@@ -356,8 +357,35 @@ def test_a_migration_is_not_refused(w: Any) -> None:
     with closing(Library(s.db, s.db.dsn)) as library:
         library.join("outside")
         check("libtreaty's refusal", "controls its own transactions" in library.attempt("CALL commits()").error["M"])
-        run(library, "BEGIN; INSERT INTO loan VALUES (8, 1); COMMIT; BEGIN; ROLLBACK")
+        run(library, "BEGIN; INSERT INTO loan VALUES (8, 1); COMMIT")
         check_equal("libtreaty's loans", s.db.root.sql("SELECT id FROM loan ORDER BY id").split(), ["3", "8"])
+
+
+def test_a_write_beside_ddl_waits(w: Any) -> None:
+    s = setup_of(w)
+    atomic = "CREATE OR REPLACE FUNCTION pg_temp.one() RETURNS int BEGIN ATOMIC SELECT 0; SELECT 1; END"
+    for client in s.clients():
+        for text in f"CREATE TEMP TABLE t (n int); {REVOKE}; DROP TABLE t", f"{atomic}; {REVOKE}":
+            s.beside(CLOSE, partial(persist, client.attempt, text))
+            check_equal(text, s.db.root.sql("SELECT count(*) FROM account"), "0")
+        check_equal("an error", client.attempt(f"CREATE TEMP TABLE t (n int); {LOAN}; SELECT 1 / 0").state, "22012")
+        run(client, "CREATE TEMP TABLE t (n int); DROP TABLE t")
+        check_equal("the failed text's loans", s.db.root.sql("SELECT count(*) FROM loan"), "0")
+
+
+def test_a_text_that_cannot_be_split_needs_the_extension(w: Any) -> None:
+    s = setup_of(w)
+    for client in s.clients("own role", "lenient"):
+        texts = [f"SET standard_conforming_strings = on; {REVOKE}"]
+        if isinstance(client, Library):
+            texts.append(f"BEGIN; COMMIT; {REVOKE}")
+        for text in texts:
+            if s.is_native:
+                s.beside(CLOSE, partial(persist, client.attempt, text))
+            else:
+                s.db.root.sql(ROWS)
+                check(text, "cannot be split" in client.attempt(text).error["M"])
+            check_equal(text, s.db.root.sql("SELECT count(*) FROM account"), "0" if s.is_native else "2")
 
 
 def test_a_role_without_grants_from_treaty_waits_too(w: Any) -> None:

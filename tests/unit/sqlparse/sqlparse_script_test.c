@@ -114,10 +114,13 @@ static void test_bodies_take_the_rest_of_the_text(void **state)
 		     "CREATE DEFINER = 'a'@'b' PROCEDURE p() BEGIN "
 		     "DELETE FROM t; END; SELECT 1",
 		     ddl, 1);
+	assert_kinds(
+		SQL_POSTGRES,
+		"CREATE FUNCTION f() RETURNS int BEGIN ATOMIC "
+		"DELETE FROM t; SELECT CASE WHEN a THEN 1 END; END; SELECT 1",
+		two, 2);
 	assert_kinds(SQL_POSTGRES,
-		     "CREATE FUNCTION f() RETURNS int BEGIN ATOMIC "
-		     "DELETE FROM t; SELECT 1; END; SELECT 1",
-		     ddl, 1);
+		     "CREATE PROCEDURE p() BEGIN ATOMIC END; SELECT 1", two, 2);
 	assert_kinds(SQL_POSTGRES,
 		     "CREATE FUNCTION f() RETURNS int LANGUAGE sql AS "
 		     "'SELECT 1; SELECT 2'; SELECT 1",

@@ -440,11 +440,12 @@ int dev_coordinator_start(struct dev_coordinator *c, struct proxy *p,
 	if (stat(config->key_file, &key) == 0 && key.st_size > 0)
 		return OK;
 	(void)unlink(config->key_file); /* a crash may have left it empty */
-	rc = dev_coordinator_call(
-		c,
-		(const char *[]){ "key", "create", config->application, "--out",
-				  config->key_file, NULL },
-		why);
+	rc = dev_coordinator_call(c,
+				  (const char *[]){ "key", "create",
+						    config->application,
+						    "--backoffice", "--out",
+						    config->key_file, NULL },
+				  why);
 	if (rc == OK)
 		buf_clear(why);
 	return rc;

@@ -14,6 +14,8 @@ enum key_tag {
 	KEY_CREATED_BY = 6,
 	KEY_CREATED = 7,
 	KEY_EXPIRES = 8,
+	KEY_BACKOFFICE = 9,
+	KEY_NO_INHERITED_GRANT = 10,
 };
 
 static bool is_text(struct bytes b, size_t max)
@@ -98,6 +100,8 @@ void app_key_record_put(struct buf *out, const struct app_key_record *r)
 	tagged_put_bytes(out, KEY_CREATED_BY, r->created_by);
 	tagged_put_number(out, KEY_CREATED, r->created_wall_ms);
 	tagged_put_number(out, KEY_EXPIRES, r->expires_wall_ms);
+	tagged_put_number(out, KEY_BACKOFFICE, r->backoffice);
+	tagged_put_number(out, KEY_NO_INHERITED_GRANT, !r->inherited_grant);
 }
 
 /* A rule that is not understood must not become "no rule, so anything". */
@@ -131,6 +135,14 @@ static bool key_field(struct app_key_record *out, const struct tagged *t)
 		ok = tagged_number(t, 1, &v);
 		out->own_only = v != 0;
 		break;
+	case KEY_BACKOFFICE:
+		ok = tagged_number(t, 1, &v);
+		out->backoffice = v != 0;
+		break;
+	case KEY_NO_INHERITED_GRANT:
+		ok = tagged_number(t, 1, &v);
+		out->inherited_grant = v == 0;
+		break;
 	case KEY_CREATED_BY:
 		out->created_by = t->bytes;
 		break;
@@ -146,7 +158,7 @@ static bool key_field(struct app_key_record *out, const struct tagged *t)
 
 int app_key_record_get(struct app_key_record *out, struct bytes body)
 {
-	struct app_key_record record = { 0 };
+	struct app_key_record record = { .inherited_grant = true };
 	struct reader r;
 	struct tagged t;
 	int rc = tagged_open(&r, body, VERSION);

@@ -767,8 +767,8 @@ static const struct {
 	  "\n"
 	  "  -o, --out FILE      write the key to this file (mode 600)\n"
 	  "  --resources LIST    allow only these resources: db1,msg:*\n"
-	  "  --own-transactions  allow it to end only transactions that it "
-	  "began\n"
+	  "  --backoffice        let it read and steer the work of all services\n"
+	  "  --own-transactions  let it report only its own branches\n"
 	  "  --expires SPAN      lifetime: 12h, 30d\n"
 	  "  -r, --reason TEXT   reason for the audit log\n"
 	  "  -y, --yes           do not ask for confirmation\n"
@@ -779,8 +779,10 @@ static const struct {
 	  "\n"
 	  "--resources lists the names, or prefixes that end in *, which the application\n"
 	  "may offer, register, subscribe to and lock (default: all). With\n"
-	  "--own-transactions it also inspects only its own transactions, and reports only\n"
-	  "its own branches.\n" },
+	  "--resources or --own-transactions, it cannot deploy or delete saga definitions.\n"
+	  "\n"
+	  "Without --backoffice, a key reads and steers only the work that was begun by\n"
+	  "its APPLICATION, or by a token with that label.\n" },
 	{ "key revoke",
 	  "usage: treaty key revoke APPLICATION KEY [OPTION …]\n"
 	  "\n"

@@ -149,6 +149,7 @@
 #include "base/command.h"
 #include "base/status.h"
 #include "tc/core/parts/names.h"
+#include "tc/core/parts/owner.h"
 
 enum request_type {
 	RQ_BEGIN,
@@ -317,13 +318,14 @@ struct request {
 	/* SAGA_START: given once by an .application, whatever the machine. BEGIN
 	 * of a plain transaction has the same in .business_key. */
 	struct bytes request_key;
-	/* SAGA_START: the token or user that finds the run by its business key
-	 * (core_sagas_by_key()); empty: the run's application does.
+	/* The token's label or the user's name; empty: the peer's application. It
+	 * owns what the request begins (parts/owner.h).
 	 * SAGA_SHOW with a .business_key, and a machine's .name or none, in place
-	 * of the xid answers with the xid of that run of the peer's application.
+	 * of the xid answers with the xid of that run, if it is within .reach.
 	 * SAGA_MOVE: an answer whose xid was found by the key alone has that
-	 * .business_key, and the search's .own_only and owner. */
-	struct bytes starter;
+	 * .business_key. */
+	struct bytes caller;
+	enum reach reach;
 	/* Of what has a key of its own: a digest of what is asked for. Another one
 	 * with the same key is refused: E_CONFLICT. 0: not told. */
 	uint64_t content;
@@ -404,6 +406,7 @@ static inline bool request_begins(const struct request *rq)
  *   E_DEADLOCK    locks: waiting would close a cycle; holder as above
  *   E_TIMEOUT     locks: waited as long as asked; holder as above
  *   E_LIMIT       a limit of the configuration; .text names it. See .is_fixed_limit
+ *   E_DENIED      the work, or the key, is another owner's (parts/owner.h)
  *   E_INVALID     .text says what is wrong with the request
  *   E_CLOSED      ask again: the store failed or did not answer a lookup, or the
  *                 coordinator is stopping or on hold

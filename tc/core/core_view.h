@@ -34,6 +34,7 @@ struct gtx_view {
 	enum gtx_status status;
 	struct bytes name;
 	struct bytes application;
+	struct bytes owner; /* parts/owner.h; may be empty */
 	uint64_t began_wall_ms;
 	uint64_t age_ms;
 	uint64_t decided_ms; /* for so long; 0: it is not */
@@ -176,6 +177,8 @@ MUST_CHECK int core_saga_by_key(const struct core *c,
 				const struct saga_search *search,
 				uint64_t *number, const char **why);
 
+/* The owner_hash() of a completed transaction whose tombstone is in memory; else 0. */
+uint64_t core_tombstone_owner(const struct core *c, uint64_t number);
 /* Whose transaction it is (`branch` 0), or whose branch; one that is for any
  * application is of who began the transaction. Borrowed. E_NOTFOUND: not among
  * the unfinished ones, or no branch of it. */

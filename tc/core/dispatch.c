@@ -132,6 +132,7 @@ static int begin_gtx(struct gtx **out, struct core *c, const struct request *rq)
 		.name = rq->name,
 		.label = rq->label,
 		.application = p ? p->application : rq->application,
+		.owner = request_caller(c, rq),
 		.trace = gtx_trace(rq),
 		.ordered = rq->ordered,
 		.timeout_ms = rq->timeout_ms ? rq->timeout_ms

@@ -188,32 +188,38 @@ static struct bytes summary_of(struct core *c, const struct gtx *g,
 {
 	const struct gtx_facts f = gtx_facts(g);
 	const struct bytes error = final_error(g, &f);
-	bool failed = error.len + e->rollback_reason.len > 0;
+	/* A place may be left out only if all behind it are. */
+	bool has_count = e->skipped > 0 || g->owner.len > 0;
+	bool has_errors = has_count || error.len + e->rollback_reason.len > 0;
 	bool saga = g->kind == KIND_SAGA;
 	struct json j;
 	struct buf out;
 
-	if (!saga && !failed && f.key.len == 0 && list_empty(&g->branches))
+	if (!saga && !has_errors && f.key.len == 0 && list_empty(&g->branches))
 		return (struct bytes){ 0 };
 	buf_init(&out, &c->fx.arena.as_mem);
 	json_init(&j, &out);
 	json_array(&j, NULL);
 	keep_branches(&j, g, by, e->status);
-	if (saga || failed || f.key.len > 0)
+	if (saga || has_errors || f.key.len > 0)
 		json_text_or_null(&j, NULL, f.key);
 	if (saga) {
 		json_text(&j, NULL, f.machine);
 		json_text_or_null(&j, NULL, f.version);
 		json_raw(&j, NULL, e->resources);
-	} else if (failed) {
+	} else if (has_errors) {
 		json_raw(&j, NULL, BYTES("null,null,null"));
 	}
-	if (failed || e->skipped > 0) {
+	if (has_errors) {
 		keep_error(c, &j, error);
 		keep_error(c, &j, e->rollback_reason);
 	}
 	if (e->skipped > 0)
 		json_number(&j, NULL, e->skipped);
+	else if (has_count)
+		json_null(&j, NULL);
+	if (g->owner.len > 0)
+		json_text(&j, NULL, g->owner);
 	json_end(&j);
 	return fx_take(&c->fx, &out);
 }
@@ -240,6 +246,7 @@ int ending_stage(struct core *c, struct gtx *g, enum gtx_status status,
 	out->tomb->number = g->party.number;
 	out->tomb->status = status;
 	out->tomb->mark = out->mark;
+	out->tomb->owner = owner_hash(g->owner);
 	row_put_tombstone(c, out->tomb, forced);
 	LIST_EACH(node, &g->branches) {
 		struct branch *b = CONTAINER_OF(node, struct branch, of_gtx);

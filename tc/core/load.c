@@ -315,6 +315,7 @@ static int load_tombstone(struct core *c, const struct row *row)
 	tomb->number = row->id;
 	tomb->status = r.status;
 	tomb->mark = r.mark;
+	tomb->owner = r.owner;
 	tomb->rest_cancelled = r.rest_cancelled;
 	tomb->generated_key = r.generated_key;
 	if (model_dup(&tomb->answers, c->mem, r.answers) != OK ||

@@ -109,7 +109,7 @@ int gtx_new(struct gtx **out, struct core *c, uint64_t number,
 	if (timer_reserve(c) != OK || roll_reserve(&c->roll) != OK)
 		return E_NOMEM;
 	g = mem_alloc(c->mem, sizeof *g + r->name.len + r->application.len +
-				      r->label.len + trace_len);
+				      r->owner.len + r->label.len + trace_len);
 	if (!g)
 		return E_NOMEM;
 	lock_party_init(&g->party, number);
@@ -130,9 +130,10 @@ int gtx_new(struct gtx **out, struct core *c, uint64_t number,
 	g->began_wall_ms = r->began_wall_ms;
 	g->name = r->name;
 	g->application = r->application;
+	g->owner = r->owner;
 	g->label = r->label;
 	texts = pack(&g->application, pack(&g->name, (uint8_t *)(g + 1)));
-	(void)pack(&traced, pack(&g->label, texts));
+	(void)pack(&traced, pack(&g->label, pack(&g->owner, texts)));
 	g->trace = trace_len ? (const struct trace *)(const void *)traced.data
 			     : &none;
 	g->hooks = r->engine.len > 0 ? c->wiring->engine
@@ -660,7 +661,7 @@ static const size_t texts[] = {
 	offsetof(struct request, version),
 	offsetof(struct request, business_key),
 	offsetof(struct request, request_key),
-	offsetof(struct request, starter),
+	offsetof(struct request, caller),
 	offsetof(struct request, input),
 	offsetof(struct request, subscriber),
 	offsetof(struct request, actor),

@@ -105,7 +105,8 @@ static const struct saga_key *found_key(struct recalls *r, uint64_t hash,
 		r->key.start = t.start;
 		r->tomb = (struct tomb){ .number = fx->row.id,
 					 .status = t.status,
-					 .mark = t.mark };
+					 .mark = t.mark,
+					 .owner = t.owner };
 	}
 	return r->key.number ? &r->key : NULL;
 }
@@ -393,6 +394,7 @@ static void put_key_row(struct core *c, const struct tomb *tomb,
 		.status = tomb->status,
 		.ended_wall_ms = ended_wall_ms(c, tomb),
 		.mark = tomb->mark,
+		.owner = tomb->owner,
 		.machine = key->name,
 		.business_key = key->key,
 		.content = key->content,

@@ -36,6 +36,92 @@ int request_deny(struct core *c, const struct request *rq, int err,
 	return answer_give(c, &a, 0);
 }
 
+/* ---- owners (parts/owner.h) ---- */
+
+struct bytes request_caller(const struct core *c, const struct request *rq)
+{
+	const struct peer *p =
+		rq->caller.len > 0 ? NULL : peers_find(&c->peers, rq->peer);
+
+	return p ? p->application : rq->caller;
+}
+
+bool request_is_excluded(struct core *c, const struct request *rq,
+			 uint64_t number)
+{
+	const struct tomb *tomb;
+	const struct gtx *g;
+
+	if (rq->reach != REACH_OWN)
+		return false;
+	g = gtx_find(c, number);
+	tomb = g ? NULL : recall_tomb(c, number);
+	return owner_excludes(g      ? owner_hash(g->owner)
+			      : tomb ? tomb->owner
+				     : 0,
+			      request_caller(c, rq), rq->reach);
+}
+
+int request_deny_key(struct core *c, const struct request *rq)
+{
+	return request_deny(
+		c, rq, E_DENIED,
+		"another service's work has this key; nothing was begun, so choose another key, or " OWNER_REMEDY);
+}
+
+/* Whether every caller may ask this. `g` is NULL if the work has completed. A type that is not
+ * listed is its owner's alone. */
+static bool is_open_to_all(const struct request *rq, const struct gtx *g)
+{
+	if (request_is_deferred(rq))
+		return false;
+	switch (rq->type) {
+	case RQ_REGISTER:
+	case RQ_REPORT:
+	case RQ_WORK:
+	case RQ_LOCK_CHECK:
+	case RQ_VICTIM:
+	case RQ_STATUS:
+		return true;
+	case RQ_COMMIT:
+	case RQ_ROLLBACK:
+		/* A saga's rollback retries its compensation, and its reply has the run. */
+		return !g || (g->status != GTX_BEGIN && g->kind != KIND_SAGA &&
+			      !g->hooks->by_engine);
+	case RQ_CANCEL:
+		return !g || gtx_deciding_rollback(g->status) ||
+		       (rq->remaining && g->rest_cancelled);
+	default:
+		return false;
+	}
+}
+
+static int answer_excluded(struct core *c, const struct request *rq,
+			   uint64_t number, const struct gtx *g)
+{
+	const struct bytes xid = fx_xid(&c->fx, c->config.coordinator, number);
+	const struct bytes caller = request_caller(c, rq);
+	struct answer a;
+
+	if (g && rq->type == RQ_ROLLBACK && !request_is_deferred(rq) &&
+	    gtx_deciding_rollback(gtx_way(g))) {
+		a = answer_about(rq, OK, g);
+		return answer_give(c, &a, answer_rests_on(c, g));
+	}
+	a = answer_to(rq, E_DENIED);
+	a.gtx = request_is_deferred(rq) ? 0 : number;
+	a.what =
+		(const char *)fx_printf(
+			&c->fx,
+			"%.*s belongs to another service, so %.*s can only take part in it and read its status; " OWNER_REMEDY,
+			(int)xid.len, (const char *)xid.data, (int)caller.len,
+			(const char *)caller.data)
+			.data;
+	return fx_ok(&c->fx) ? answer_give(c, &a, 0) : E_NOMEM;
+}
+
+/* ---- completed transactions ---- */
+
 /* A saga's end is not forced by itself. As soon as somebody asks it is. */
 static int answer_forced(struct core *c, const struct answer *a,
 			 struct tomb *tomb)
@@ -190,6 +276,8 @@ int request_gtx(struct core *c, const struct request *rq, struct gtx **out)
 				    "the xid belongs to another coordinator");
 	}
 	g = gtx_find(c, number);
+	if (!is_open_to_all(rq, g) && request_is_excluded(c, rq, number))
+		return answer_excluded(c, rq, number, g);
 	if (g) {
 		int rc = g->hooks->request ? g->hooks->request(c, g, rq)
 					   : KIND_PASS;

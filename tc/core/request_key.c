@@ -63,6 +63,8 @@ int request_key_refuse(struct core *c, const struct request *rq,
 {
 	struct answer a = answer_to(rq, E_CONFLICT);
 
+	if (request_is_excluded(c, rq, key->number))
+		return request_deny_key(c, rq);
 	a.gtx = key->number;
 	a.what = "this key was already used for a different request; nothing "
 		 "was done";
@@ -75,7 +77,8 @@ int request_key_answer(struct core *c, const struct request *rq,
 	struct gtx *g = gtx_find(c, key->number);
 	struct answer a;
 
-	if (!request_key_fits(rq, key))
+	if (!request_key_fits(rq, key) ||
+	    request_is_excluded(c, rq, key->number))
 		return request_key_refuse(c, rq, key);
 	if (!g)
 		return answer_from_tomb(c, rq, recall_tomb(c, key->number));

@@ -73,6 +73,7 @@ struct gtx_record gtx_record(const struct gtx *g)
 		.status = g->status,
 		.name = g->name,
 		.application = g->application,
+		.owner = g->owner,
 		.label = g->label,
 		.timeout_ms = g->timeout_ms,
 		.began_wall_ms = g->began_wall_ms,
@@ -225,6 +226,7 @@ void row_put_tombstone(struct core *c, const struct tomb *tomb, bool forced)
 	struct tombstone_record r = { .status = tomb->status,
 				      .ended_wall_ms = c->wall_ms,
 				      .mark = tomb->mark,
+				      .owner = tomb->owner,
 				      .answers = tomb->answers,
 				      .rest_cancelled = tomb->rest_cancelled,
 				      .watermark = watermark(c, tomb->number) };

@@ -97,6 +97,8 @@ static void open_access(struct json *j, const char *side,
 			json_text(j, NULL, BYTES("*"));
 		json_end(j);
 		json_bool(j, "own_transactions", e->key.own_only);
+		if (e->key.backoffice)
+			json_bool(j, "backoffice", true);
 		put_expiry(j, e->key.expires_wall_ms);
 	}
 }

@@ -305,6 +305,11 @@ enum end_mark core_end_mark(const struct core *c, uint64_t number)
 	return number == world.tombstone ? world.mark : END_CONFIRMED;
 }
 
+uint64_t core_tombstone_owner(const struct core *, uint64_t)
+{
+	return 0;
+}
+
 /* All that core_list() gives. */
 size_t core_count(const struct core *c, const struct gtx_filter *filter,
 		  uint64_t now_ms)

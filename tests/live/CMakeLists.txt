@@ -163,6 +163,7 @@ live_script(backup ${source} ${treatyd} ${treaty})
 live_script(hold ${treatyd} ${treaty})
 live_script(jobs ${source} ${treatyd} ${treaty})
 live_script(saga_http ${treatyd} ${treaty})
+live_script(permissions ${source} ${treatyd} ${treaty})
 live_script(participant_receipts ${treatyd} ${treaty})
 live_script(saga_code ${treaty_BINARY_DIR})
 live_script(saga_repeat ${source} ${treatyd} ${treaty})
@@ -194,6 +195,11 @@ foreach(kind postgresql mariadb)
 ${CMAKE_CURRENT_SOURCE_DIR}/script/http_money.py ${source} ${treatyd}" "${Python3_EXECUTABLE} \
 ${CMAKE_CURRENT_SOURCE_DIR}/script/cli_select.py ${treatyd} ${treaty}")
   set_tests_properties(live/money_on_${kind} PROPERTIES LABELS live TIMEOUT 600)
+  add_test(NAME live/owners_on_${kind}
+           COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/script/on_store.py
+                   ${source} ${kind} "${Python3_EXECUTABLE} \
+${CMAKE_CURRENT_SOURCE_DIR}/script/permissions.py ${source} ${treatyd} ${treaty} owners_outlast")
+  set_tests_properties(live/owners_on_${kind} PROPERTIES LABELS live TIMEOUT 600)
 endforeach()
 add_custom_target(on_store DEPENDS live_fault_kill_test live_tcc_test live_saga_test
                                    live_msg_test live_mixed_test)

@@ -79,6 +79,10 @@ void doctor_add_unanswered(struct doctor *d, enum finding_code code,
 			   const char *scope, const struct answer *a);
 void doctor_check_coordinator(struct doctor *d);
 
+/* ---- grants.c ---- */
+
+void doctor_check_grants(struct doctor *d);
+
 /* ---- environment.c ---- */
 
 void doctor_check_environment(struct doctor *d);

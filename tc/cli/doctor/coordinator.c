@@ -369,6 +369,7 @@ void doctor_check_coordinator(struct doctor *d)
 		variable);
 	check_tls(d);
 	check_settings(d);
+	doctor_check_grants(d);
 	check_hold(d);
 	check_store(d);
 	check_abandoned_xa(d);

@@ -11,6 +11,7 @@ static const char *const code_names[DOCTOR_CODES] = {
 	[DOCTOR_RECEIPT_TARGETS] = "receipt_targets",
 	[DOCTOR_UNMATCHED_RECEIPT_TARGET] = "unmatched_receipt_target",
 	[DOCTOR_AGENTS_AUTH] = "agents_auth",
+	[DOCTOR_INHERITED_GRANT] = "inherited_grant",
 	[DOCTOR_WEBHOOK] = "webhook",
 	[DOCTOR_HOLD] = "hold",
 	[DOCTOR_STORE_REPLICATION] = "store_replication",

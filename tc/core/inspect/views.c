@@ -204,6 +204,7 @@ static struct gtx_view view_of(const struct core *c, const struct gtx *g,
 		.status = gtx_shown(g),
 		.name = g->name,
 		.application = g->application,
+		.owner = g->owner,
 		.began_wall_ms = g->began_wall_ms,
 		.age_ms = gtx_age_ms(g, now_ms),
 		.decided_ms = g->decided_wall_ms ? now_ms - g->decided_ms : 0,
@@ -586,6 +587,13 @@ enum end_mark core_end_mark(const struct core *c, uint64_t number)
 	const struct tomb *tomb = tombs_find(&c->tombs, number);
 
 	return tomb ? tomb->mark : END_CONFIRMED;
+}
+
+uint64_t core_tombstone_owner(const struct core *c, uint64_t number)
+{
+	const struct tomb *tomb = tombs_find(&c->tombs, number);
+
+	return tomb ? tomb->owner : 0;
 }
 
 void core_topics(const struct core *c,

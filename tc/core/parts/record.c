@@ -34,6 +34,7 @@ enum gtx_tag {
 	GTX_WORK = 40,
 	GTX_REST_CANCELLED = 34,
 	GTX_NEEDS_RECEIPT = 35,
+	GTX_OWNER = 36,
 };
 
 enum branch_tag {
@@ -87,6 +88,7 @@ enum tombstone_tag {
 	TOMB_INPUT = 13,
 	TOMB_DEPLOYED = 14,
 	TOMB_REST_CANCELLED = 15,
+	TOMB_OWNER = 16,
 };
 
 enum saga_tag {
@@ -183,6 +185,7 @@ static const struct member of_gtx[] = {
 	[GTX_RESERVED_BRANCH] = { NUMBER, AT(reserved_branch), INT64_MAX },
 	[GTX_LABEL] = { TEXT, AT(label), 0 },
 	[GTX_NEEDS_RECEIPT] = { FLAG, AT(needs_receipt), 1 },
+	[GTX_OWNER] = { TEXT, AT(owner), 0 },
 	[GTX_WORK] = { TEXT, AT(work), 0 },
 	[GTX_REST_CANCELLED] = { FLAG, AT(rest_cancelled), 1 },
 };
@@ -236,6 +239,7 @@ static const struct member of_tombstone[] = {
 	[TOMB_DEFINITION] = { NUMBER, AT(start.definition), UINT64_MAX },
 	[TOMB_INPUT] = { NUMBER, AT(start.input), UINT64_MAX },
 	[TOMB_DEPLOYED] = { FLAG, AT(start.deployed), 1 },
+	[TOMB_OWNER] = { NUMBER, AT(owner), UINT64_MAX },
 	[TOMB_REST_CANCELLED] = { FLAG, AT(rest_cancelled), 1 },
 };
 #undef AT

@@ -33,6 +33,7 @@ struct gtx_record {
 	enum gtx_status status;
 	struct bytes name;
 	struct bytes application;
+	struct bytes owner;
 	struct bytes label;
 	uint64_t timeout_ms;
 	uint64_t began_wall_ms;
@@ -114,6 +115,7 @@ struct tombstone_record {
 	struct start_digest start; /* the business key's */
 	bool rest_cancelled;
 	enum end_mark mark;
+	uint64_t owner;       /* owner_hash() */
 	struct bytes answers; /* to steps of a saga (tc/saga/saga.h) */
 	uint64_t watermark;   /* when it was written (ids.h); 0: not known */
 };
@@ -127,7 +129,7 @@ struct saga_record {
 	struct bytes participant;
 	bool needs_receipt;
 	struct bytes business_key;
-	struct bytes starter; /* request.starter, if it has a business key */
+	struct bytes starter; /* the owner, if it has a business key */
 	struct start_digest start;
 	uint64_t tasks;  /* called up to here; 0: of an older version */
 	uint64_t now_ms; /* tc/saga's clock then; 0: of an older version */

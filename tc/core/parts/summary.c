@@ -13,7 +13,8 @@ static const char *const members[] = { [BRANCHES] = "branches",
 				       [RESOURCES] = "resources",
 				       [ERRORS] = "last_error",
 				       "rollback_reason",
-				       "skipped_count" };
+				       "skipped_count",
+				       "owner" };
 enum { ID, MODE, STATUS, RESOURCE, TOPIC = 6, SUBSCRIBER, SQL = 9 };
 static const char *const of_branch[] = {
 	[ID] = "id", [MODE] = "mode", [STATUS] = "status",

@@ -5,7 +5,7 @@
  * What a finished transaction was. Each has one, and few are ever read, so it is kept short:
  *
  *   [branches, business_key, machine, version, resources, last_error, rollback_reason,
- *    skipped_count]
+ *    skipped_count, owner]
  *   branches: [[id, mode, status, resource, application, attempts, topic, subscriber, key, sql], …]
  *
  * `id` counts from the transaction's number; mode and status are theirs. What there is not is

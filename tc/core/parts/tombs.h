@@ -44,8 +44,9 @@ struct tomb {
 	uint64_t number;
 	enum gtx_status status;
 	enum end_mark mark;
-	uint64_t seq; /* of the row that it rests on; 0: on none */
-	bool lazy;    /* nothing forces that row: it must be put once more */
+	uint64_t owner; /* owner_hash() */
+	uint64_t seq;   /* of the row that it rests on; 0: on none */
+	bool lazy;      /* nothing forces that row: it must be put once more */
 	bool generated_key;  /* request_key_is_generated() */
 	bool rest_cancelled; /* gtx.rest_cancelled */
 	bool leaving;        /* evicted: its row is deleted */

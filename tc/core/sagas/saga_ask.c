@@ -167,6 +167,8 @@ static int answer_known(struct core *c, const struct request *rq,
 	struct gtx *g = gtx_find(c, key->number);
 	struct answer a = answer_to(rq, E_CONFLICT);
 
+	if (request_is_excluded(c, rq, key->number))
+		return request_deny_key(c, rq);
 	if (g && rq->own_only && p &&
 	    !bytes_equal(p->application, g->application))
 		return request_deny(c, rq, E_DENIED,
@@ -228,6 +230,7 @@ static int stage_objects(struct core *c, const struct request *rq,
 		.kind = KIND_SAGA,
 		.name = name,
 		.application = p ? p->application : rq->application,
+		.owner = request_caller(c, rq),
 		.trace = gtx_trace(rq),
 		.timeout_ms = rq->timeout_ms,
 		.began_wall_ms = c->wall_ms,
@@ -247,7 +250,7 @@ static int stage_objects(struct core *c, const struct request *rq,
 	rc = request_key_new(c, g, rq->request_key, rq->content);
 	if (rc != OK || rq->business_key.len == 0)
 		return rc;
-	if (model_dup(&g->saga->starter, c->mem, rq->starter) != OK)
+	if (model_dup(&g->saga->starter, c->mem, g->owner) != OK)
 		return E_NOMEM;
 	g->saga->key =
 		saga_key_new(&c->keys, g->party.number, name, rq->business_key);

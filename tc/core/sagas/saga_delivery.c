@@ -17,18 +17,19 @@
 /* It is stored as the branch's participant. */
 struct saga_sender {
 	struct bytes application;
-	struct bytes starter;     /* as request.starter */
+	struct bytes caller; /* empty if 0.9.0 has stored it for an agent */
 	struct bytes participant; /* for the calls of a run that it starts */
 	bool gives_no_receipt;    /* likewise */
-	bool reaches_all;         /* by business key, also the runs of others */
+	enum reach reach;
 };
 
 enum sender_tag {
 	SENDER_APPLICATION = 1,
-	SENDER_STARTER = 2,
+	SENDER_CALLER = 2,
 	SENDER_PARTICIPANT = 3,
 	SENDER_REACHES_ALL = 4,
 	SENDER_NO_RECEIPT = 5,
+	SENDER_REACHES_OWN = 6,
 };
 
 static struct bytes encode_sender(struct fx *fx, const struct saga_sender *s)
@@ -38,9 +39,10 @@ static struct bytes encode_sender(struct fx *fx, const struct saga_sender *s)
 	buf_init(&out, &fx->arena.as_mem);
 	tagged_begin(&out, 1);
 	tagged_put_bytes(&out, SENDER_APPLICATION, s->application);
-	tagged_put_bytes(&out, SENDER_STARTER, s->starter);
+	tagged_put_bytes(&out, SENDER_CALLER, s->caller);
 	tagged_put_bytes(&out, SENDER_PARTICIPANT, s->participant);
-	tagged_put_number(&out, SENDER_REACHES_ALL, s->reaches_all);
+	tagged_put_number(&out, SENDER_REACHES_ALL, s->reach == REACH_ALL);
+	tagged_put_number(&out, SENDER_REACHES_OWN, s->reach == REACH_OWN);
 	tagged_put_number(&out, SENDER_NO_RECEIPT, s->gives_no_receipt);
 	return fx_take(fx, &out);
 }
@@ -51,18 +53,20 @@ static bool decode_sender(struct saga_sender *out, struct bytes stored)
 	struct tagged t;
 	struct reader in;
 
-	*out = (struct saga_sender){ .reaches_all = false };
+	*out = (struct saga_sender){ .reach = REACH_XID };
 	if (stored.len == 0 || tagged_open(&in, stored, 1) != OK)
 		return false;
 	while (tagged_next(&in, &t)) {
 		if (t.tag == SENDER_APPLICATION)
 			out->application = t.bytes;
-		else if (t.tag == SENDER_STARTER)
-			out->starter = t.bytes;
+		else if (t.tag == SENDER_CALLER)
+			out->caller = t.bytes;
 		else if (t.tag == SENDER_PARTICIPANT)
 			out->participant = t.bytes;
 		else if (t.tag == SENDER_REACHES_ALL)
-			out->reaches_all = true;
+			out->reach = REACH_ALL;
+		else if (t.tag == SENDER_REACHES_OWN)
+			out->reach = REACH_OWN;
 		else if (t.tag == SENDER_NO_RECEIPT)
 			out->gives_no_receipt = true;
 	}
@@ -71,7 +75,7 @@ static bool decode_sender(struct saga_sender *out, struct bytes stored)
 
 static struct bytes sender_name(const struct saga_sender *s)
 {
-	return s->starter.len > 0 ? s->starter : s->application;
+	return s->caller.len > 0 ? s->caller : s->application;
 }
 
 /* ---- the request ---- */
@@ -83,15 +87,16 @@ static int address_request(struct core *c, struct saga_payload *p,
 	struct request *rq = &p->request;
 	const struct saga_search search = { .business_key = rq->business_key,
 					    .machine = p->machine,
-					    .own_only = !s->reaches_all,
+					    .own_only = s->reach != REACH_ALL,
 					    .owner = sender_name(s),
 					    .answer = rq };
 	uint64_t number;
 	int rc;
 
+	rq->caller = sender_name(s);
+	rq->reach = s->reach;
 	if (rq->type == RQ_SAGA_START) {
 		rq->application = s->application;
-		rq->starter = s->starter;
 		rq->participant = s->participant;
 		rq->gives_no_receipt = s->gives_no_receipt;
 		return OK;
@@ -102,8 +107,6 @@ static int address_request(struct core *c, struct saga_payload *p,
 	if (rc != OK)
 		return rc;
 	rq->xid = fx_xid(&c->fx, c->config.coordinator, number);
-	rq->own_only = search.own_only;
-	rq->starter = search.owner;
 	if (p->machine.len > 0)
 		rq->business_key = (struct bytes){ 0 };
 	return fx_ok(&c->fx) ? OK : E_NOMEM;
@@ -440,10 +443,10 @@ int saga_delivery_admit(struct core *c, struct gtx *g, const struct request *rq,
 {
 	const struct peer *agent = peers_find(&c->peers, rq->peer);
 	struct saga_sender sender = { .application = g->application,
-				      .starter = rq->starter,
+				      .caller = request_caller(c, rq),
 				      .participant = rq->participant,
 				      .gives_no_receipt = rq->gives_no_receipt,
-				      .reaches_all = !agent && !rq->own_only };
+				      .reach = rq->reach };
 	struct answer verdict = { .err = E_INVALID };
 	struct saga_payload p, as_sent;
 	struct buf why;

@@ -118,22 +118,17 @@ int core_saga_by_key(const struct core *c, const struct saga_search *search,
 	return OK;
 }
 
-/* An agent always searches its application's runs. */
 static struct saga_search search_of(const struct core *c,
 				    const struct request *rq)
 {
-	const struct peer *p = peers_find(&c->peers, rq->peer);
+	const bool is_answer = rq->type == RQ_SAGA_MOVE;
 
-	if (rq->type == RQ_SAGA_MOVE)
-		return (struct saga_search){ .business_key = rq->business_key,
-					     .own_only = rq->own_only,
-					     .owner = rq->starter,
-					     .answer = rq };
 	return (struct saga_search){
 		.business_key = rq->business_key,
-		.machine = rq->name,
-		.own_only = true,
-		.owner = p ? p->application : rq->application,
+		.machine = is_answer ? BYTES("") : rq->name,
+		.own_only = rq->reach != REACH_ALL,
+		.owner = request_caller(c, rq),
+		.answer = is_answer ? rq : NULL,
 	};
 }
 

@@ -10,6 +10,8 @@
  *    subscribes, checks or locks must be allowed by one of them. A topic that
  *    it sends to is the resource "topic:NAME". It brings no state machines,
  *    since these call what they like; it may start those that are there.
+ *  - The core keeps every key to its owner's work (tc/core/parts/owner.h). The
+ *    next rule goes by the application instead, so it also covers work without an owner.
  *  - With own_only: it ends and looks into only what its application began
  *    (COMMIT, ROLLBACK, SAGA_MOVE, SAGA_SHOW; of SAGA_START the core sees to
  *    it, by request.own_only), reports only its application's branches,
@@ -25,6 +27,15 @@
 #include "tc/core/core_request.h"
 
 struct core;
+
+/* Whose work the key reaches; the core enforces that. An agent without a key (NULL) can
+ * claim any application, so a limit on its xids would protect nothing. */
+static inline enum reach agents_limits_reach(const struct app_key_record *key)
+{
+	if (!key || key->inherited_grant)
+		return REACH_XID;
+	return key->backoffice ? REACH_ALL : REACH_OWN;
+}
 
 /* OK; E_DENIED: *why (cleared first) names the xid or resource, and the rule.
  */

@@ -216,6 +216,7 @@ static int check_limits(const struct agent *a, struct request *rq,
 	const struct app_key_record *key = agent_key(a);
 	const struct door_port *port = a->door->base.port;
 
+	rq->reach = agents_limits_reach(key);
 	if (!key)
 		return OK;
 	rq->own_only = key->own_only;

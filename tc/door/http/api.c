@@ -342,6 +342,14 @@ static enum http_verdict checked(const struct http_api *api, uint64_t kept,
 	return HTTP_ANSWERED;
 }
 
+/* Every request for the core passes here, so that no route can forget who asks. */
+static void name_caller(const struct http_call *call, struct request *request)
+{
+	request->caller = call->actor.name;
+	request->reach = request->type == RQ_SAGA_SHOW ? http_read_reach(call)
+						       : http_reach(call);
+}
+
 enum http_verdict http_handle(const struct http_api *api,
 			      struct http_call *call,
 			      struct http_answer *answer,
@@ -359,6 +367,8 @@ enum http_verdict http_handle(const struct http_api *api,
 		http_doubt(api, call, answer);
 	if (verdict == HTTP_ANSWERED)
 		denied_note(api, call, answer);
+	if (verdict == HTTP_ASKED)
+		name_caller(call, request);
 	return verdict;
 }
 
@@ -375,6 +385,10 @@ enum http_verdict http_reply(const struct http_api *api, struct http_call *call,
 		http_problem(answer, PROBLEM_OUTCOME_UNKNOWN,
 			     "the request was accepted, but treatyd ran out of "
 			     "memory for the response; check the transaction");
+	if (verdict == HTTP_ANSWERED)
+		denied_note(api, call, answer);
+	if (verdict == HTTP_ASKED)
+		name_caller(call, request);
 	return verdict;
 }
 

@@ -51,6 +51,14 @@ static struct bytes text(struct past_reader *r, const char *name)
 	return buf_bytes(&out);
 }
 
+int archive_owner(const struct archive *gtx, struct arena *arena, uint64_t *out)
+{
+	struct past_reader r = { arena, gtx->summary, OK };
+
+	*out = json_valid(gtx->summary) ? owner_hash(text(&r, "owner")) : 0;
+	return r.rc;
+}
+
 static int number_of(struct bytes name, const char *(*name_of)(int), int n)
 {
 	for (int i = 0; i < n; i++)

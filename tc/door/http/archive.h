@@ -18,4 +18,8 @@ MUST_CHECK int archive_branches(const struct archive *gtx, struct arena *arena,
 /* A member of its summary, as JSON; "null" if there is none. */
 struct bytes archive_member(const struct archive *gtx, const char *name);
 
+/* Its owner_hash(). OK or E_NOMEM. */
+MUST_CHECK int archive_owner(const struct archive *gtx, struct arena *arena,
+			     uint64_t *out);
+
 #endif

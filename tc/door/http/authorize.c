@@ -65,6 +65,25 @@ struct bytes http_person(const struct http_call *call)
 		       : none;
 }
 
+/* ---- owners ---- */
+
+enum reach http_reach(const struct http_call *call)
+{
+	const struct actor *who = &call->actor;
+
+	if (auth_allows(who, ACTION_OPERATE) || who->scopes & SCOPE_BACKOFFICE)
+		return REACH_ALL;
+	if (!who->inherited_grant)
+		return REACH_OWN;
+	return auth_allows(who, ACTION_READ) ? REACH_ALL : REACH_XID;
+}
+
+enum reach http_read_reach(const struct http_call *call)
+{
+	return auth_allows(&call->actor, ACTION_READ) ? REACH_ALL
+						      : http_reach(call);
+}
+
 /* ---- refusals ---- */
 
 static bool unauthenticated(struct http_answer *answer, const char *why)

@@ -312,8 +312,6 @@ static bool read_saga_target(const struct http_api *api, struct http_call *call,
 		return body_refuse(call, answer, at, "data",
 				   "the only payload of a delivery to a saga");
 	request->resource = d->to;
-	request->starter = call->actor.name;
-	request->own_only = !auth_allows(&call->actor, ACTION_READ);
 	if (d->headers.len + d->refused.len > 0 &&
 	    !recipient_urls(api, call, answer, at, &to, &no_origin,
 			    &request->participant))

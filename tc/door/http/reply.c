@@ -70,6 +70,8 @@ enum http_problem http_problem_of(const struct reply *reply,
 					     : PROBLEM_LIMIT;
 	case E_INVALID:
 		return PROBLEM_BAD_REQUEST;
+	case E_DENIED:
+		return PROBLEM_FORBIDDEN;
 	case E_CLOSED:
 		return PROBLEM_CLOSING;
 	case E_NOMEM:

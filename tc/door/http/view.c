@@ -112,6 +112,8 @@ void view_gtx(struct json *j, struct bytes coordinator,
 	json_text(j, "kind", bytes_of(view_kind(gtx->kind)));
 	json_text(j, "name", gtx->name);
 	json_text(j, "application", gtx->application);
+	if (gtx->owner.len > 0)
+		json_text(j, "owner", gtx->owner);
 	view_when(j, "began_at", gtx->began_wall_ms);
 	json_null(j, "ended_at");
 	json_number(j, "age_ms", gtx->age_ms);
@@ -186,6 +188,7 @@ void view_archived(struct json *j, struct bytes coordinator,
 					    "business_key" };
 	const struct bytes reason = archive_member(gtx, "rollback_reason");
 	const struct bytes skipped = archive_member(gtx, "skipped_count");
+	const struct bytes owner = archive_member(gtx, "owner");
 
 	put_identity(j, coordinator, gtx->gtx, gtx->status, true);
 	json_text(j, "kind", bytes_of(view_kind(gtx->kind)));
@@ -209,6 +212,8 @@ void view_archived(struct json *j, struct bytes coordinator,
 		json_raw(j, "rollback_reason", reason);
 	if (json_type(skipped) == JSON_NUMBER)
 		json_raw(j, "skipped_count", skipped);
+	if (json_type(owner) == JSON_TEXT)
+		json_raw(j, "owner", owner);
 	put_end(j, gtx->mark);
 }
 
@@ -223,9 +228,19 @@ void view_outcome(struct json *j, struct bytes coordinator, uint64_t number,
 		"business_key", "awaited",     "late_ms",     "next_due",
 	};
 
-	put_identity(j, coordinator, number, status, true);
+	const bool finished = gtx_status_finished((int)status);
+
+	put_identity(j, coordinator, number, status, finished);
 	put_nulls(j, unknown, ARRAY_LEN(unknown));
-	put_end(j, mark);
+	if (finished) {
+		put_end(j, mark);
+		return;
+	}
+	json_bool(j, "stopped",
+		  status == GTX_STOP_COMMIT || status == GTX_STOP_ROLLBACK);
+	json_number(j, "stopped_count", 0);
+	json_number(j, "given_up_count", 0);
+	json_null(j, "ended");
 }
 
 /* ---- branches ---- */

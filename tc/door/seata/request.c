@@ -300,6 +300,7 @@ static int check_limits(const struct client *c, struct request *rq,
 	struct buf text;
 	int rc;
 
+	rq->reach = agents_limits_reach(key);
 	if (!key)
 		return OK;
 	buf_init(&text, &c->door->base.arena.as_mem);

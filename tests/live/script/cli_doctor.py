@@ -142,7 +142,9 @@ def the_safe_setup_passes_and_the_pool_stays_as_it_was():
 
 
 def what_it_cannot_see_is_never_ok():
-    hidden = dict.fromkeys(("receipt_targets", "agents_auth", "webhook", "hold", "store_replication"), "not_checked")
+    hidden = dict.fromkeys(
+        ("receipt_targets", "agents_auth", "inherited_grant", "webhook", "hold", "store_replication"), "not_checked"
+    )
     expect(hidden, POOLED, "--token-file", ENV["TREATY_TOKEN_FILE"])
     with proxied(*SAFE_PROXY):
         expect(dict.fromkeys(("strict", "waiting_reads", "version_columns"), "not_checked"), MY_SHOP)

@@ -787,7 +787,10 @@ def tokens():
         world.lesser.append(made["token"])
     for example in examples("createToken").values():
         made = call("createToken", example, 201).json
+        change = examples("setToken")["backoffice"]
+        call("setToken", change, 200, id=made["id"])
         call("revokeToken", expect=200, id=made["id"])
+        call("setToken", change, "token_not_found", id=made["id"])
         call("revokeToken", expect="token_not_found", id=made["id"])
     told = call("listTokens", expect=200)
     world.token_id = told.json["tokens"][0]["id"]

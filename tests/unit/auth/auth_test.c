@@ -35,25 +35,31 @@ static void test_the_matrix_says_who_may_do_what(void **state)
 		const char *may; /* in the order of the actions */
 	} rows[] = {
 		{ { .kind = ACTOR_NOBODY, .role = ROLE_ADMIN, .scopes = 15 },
-		  "P------" },
-		{ { .kind = ACTOR_USER, .role = ROLE_NONE }, "P------" },
-		{ { .kind = ACTOR_USER, .role = ROLE_VIEWER }, "PORT---" },
-		{ { .kind = ACTOR_USER, .role = ROLE_OPERATOR }, "PORTSX-" },
-		{ { .kind = ACTOR_USER, .role = ROLE_ADMIN }, "PORTSXA" },
+		  "P-------" },
+		{ { .kind = ACTOR_USER, .role = ROLE_NONE }, "P-------" },
+		{ { .kind = ACTOR_USER, .role = ROLE_VIEWER }, "PORT---M" },
+		{ { .kind = ACTOR_USER, .role = ROLE_OPERATOR }, "PORTSX-M" },
+		{ { .kind = ACTOR_USER, .role = ROLE_ADMIN }, "PORTSXAM" },
 		/* a user has no scopes, a token no role */
 		{ { .kind = ACTOR_USER, .role = ROLE_VIEWER, .scopes = 15 },
-		  "PORT---" },
-		{ { .kind = ACTOR_TOKEN, .role = ROLE_ADMIN }, "P------" },
-		{ { .kind = ACTOR_TOKEN, .scopes = SCOPE_READ }, "PORT---" },
-		{ { .kind = ACTOR_TOKEN, .scopes = SCOPE_OPERATE }, "PORTSX-" },
-		{ { .kind = ACTOR_TOKEN, .scopes = SCOPE_ADMIN }, "PORTSXA" },
-		{ { .kind = ACTOR_TOKEN, .scopes = SCOPE_SERVICE }, "PO-TS--" },
+		  "PORT---M" },
+		{ { .kind = ACTOR_TOKEN, .role = ROLE_ADMIN }, "P-------" },
+		{ { .kind = ACTOR_TOKEN, .scopes = SCOPE_READ }, "PORT---M" },
+		{ { .kind = ACTOR_TOKEN, .scopes = SCOPE_OPERATE },
+		  "PORTSX-M" },
+		{ { .kind = ACTOR_TOKEN, .scopes = SCOPE_ADMIN }, "PORTSXAM" },
+		{ { .kind = ACTOR_TOKEN, .scopes = SCOPE_SERVICE },
+		  "PO-TS---" },
 		{ { .kind = ACTOR_TOKEN, .scopes = SCOPE_SERVICE | SCOPE_READ },
-		  "PORTS--" },
-		{ { .kind = ACTOR_TOKEN, .scopes = 15 }, "PORTSXA" },
+		  "PORTS--M" },
+		{ { .kind = ACTOR_TOKEN, .scopes = 15 }, "PORTSXAM" },
 		{ { .kind = ACTOR_AGENT, .role = ROLE_ADMIN, .scopes = 15 },
-		  "P--TS--" },
-		{ { .kind = ACTOR_LOCAL }, "PORTSXA" },
+		  "P--TS---" },
+		{ { .kind = ACTOR_TOKEN, .scopes = SCOPE_METRICS },
+		  "PO-----M" },
+		{ { .kind = ACTOR_TOKEN, .scopes = SCOPE_BACKOFFICE },
+		  "PO-TS---" },
+		{ { .kind = ACTOR_LOCAL }, "PORTSXAM" },
 	};
 
 	(void)state;
@@ -461,7 +467,7 @@ static void test_a_token_row_is_read_as_written(void **state)
 		if (api_token_record_get(&out, (struct bytes){ b.data, n }) ==
 		    OK)
 			assert_int_equal(out.scopes, in.scopes);
-	in.scopes = 16;
+	in.scopes = SCOPES_ALL + 1;
 	buf_clear(&b);
 	api_token_record_put(&b, &in);
 	assert_int_equal(api_token_record_get(&out, buf_bytes(&b)), E_CORRUPT);

@@ -227,15 +227,15 @@ static void test_a_delivery_has_the_rights_of_its_sender(void **state)
 	struct request answer = delivery(desk_begin(d), COMPLETE, APPROVAL);
 
 	(void)state;
-	start.starter = BYTES("shop");
+	start.caller = BYTES("shop");
 	assert_int_equal(send_request(start)->err, OK);
 	assert_int_equal(desk_crash(d), OK);
 	end(start.xid, true);
 	answer.xid = desk_begin(d);
-	answer.own_only = true;
-	answer.starter = BYTES("stranger");
+	answer.reach = REACH_OWN;
+	answer.caller = BYTES("stranger");
 	assert_true(saga_has(send_request(answer)->text, "no saga of yours"));
-	answer.starter = BYTES("shop");
+	answer.caller = BYTES("shop");
 	assert_int_equal(send_request(answer)->err, OK);
 }
 

@@ -244,6 +244,7 @@ static const struct reply *find_by_key(uint64_t peer, const char *key)
 	return desk_reply(
 		d,
 		desk_ask(d, (struct request){ .type = RQ_SAGA_SHOW,
+					      .reach = REACH_OWN,
 					      .peer = peer,
 					      .business_key = bytes_of(key) }));
 }

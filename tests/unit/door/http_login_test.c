@@ -187,7 +187,7 @@ static void test_a_login_gives_a_session_that_works_until_the_logout(
 	EXPECT(200, s.csrf, "GET", "/api/v1/me", NULL);
 	EXPECT(200,
 	       "\"may\":[\"read\",\"status\",\"serve\",\"operate\","
-	       "\"administer\"]",
+	       "\"administer\",\"metrics\"]",
 	       "GET", "/api/v1/me", NULL);
 	assert_int_equal(ask("POST", "/api/v1/logout", "{}"), 200);
 	assert_string_equal(x.answer.set_cookie,

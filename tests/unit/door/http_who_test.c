@@ -210,6 +210,8 @@ static enum auth_action action_of(const struct http_route *r)
 		return ACTION_PROBE;
 	if (below(r->pattern, own, ARRAY_LEN(own)))
 		return ACTION_OWN;
+	if (strcmp(r->pattern, "/metrics?") == 0)
+		return ACTION_METRICS;
 	if (is_one(r, services, ARRAY_LEN(services)))
 		return ACTION_SERVE;
 	if (is_one(r, looks, ARRAY_LEN(looks)))
@@ -245,13 +247,13 @@ static int teardown(void **state)
 	return 0;
 }
 
-/* actions: probe own read status serve operate administer */
+/* actions: probe own read status serve operate administer metrics */
 static void test_people_get_what_their_role_says(void **state)
 {
 	struct visitor v[] = {
-		{ .name = "viewer", .may = "PORT---" },
-		{ .name = "operator", .may = "PORTSX-" },
-		{ .name = "admin", .may = "PORTSXA" },
+		{ .name = "viewer", .may = "PORT---M" },
+		{ .name = "operator", .may = "PORTSX-M" },
+		{ .name = "admin", .may = "PORTSXAM" },
 	};
 
 	(void)state;
@@ -270,11 +272,13 @@ static void test_programs_get_what_their_scopes_say(void **state)
 		unsigned scopes;
 		const char *may;
 	} rows[] = {
-		{ SCOPE_READ, "PORT---" },
-		{ SCOPE_OPERATE, "PORTSX-" },
-		{ SCOPE_ADMIN, "PORTSXA" },
-		{ SCOPE_SERVICE, "PO-TS--" },
-		{ SCOPE_SERVICE | SCOPE_READ, "PORTS--" },
+		{ SCOPE_READ, "PORT---M" },
+		{ SCOPE_OPERATE, "PORTSX-M" },
+		{ SCOPE_ADMIN, "PORTSXAM" },
+		{ SCOPE_SERVICE, "PO-TS---" },
+		{ SCOPE_BACKOFFICE, "PO-TS---" },
+		{ SCOPE_METRICS, "PO-----M" },
+		{ SCOPE_SERVICE | SCOPE_READ, "PORTS--M" },
 	};
 
 	(void)state;
@@ -294,7 +298,7 @@ test_who_can_read_the_data_directory_may_do_everything_but_be_a_person(
 	void **state)
 {
 	struct visitor v = { .name = "local",
-			     .may = "PORTSXA",
+			     .may = "PORTSXAM",
 			     .bearer = WORLD_BEARER,
 			     .refusal = PROBLEM_FORBIDDEN };
 
@@ -320,7 +324,7 @@ static void test_nobody_gets_in_without_saying_who_it_is(void **state)
 
 	(void)state;
 	for (size_t i = 0; i < ARRAY_LEN(nobody); i++) {
-		nobody[i].may = "P------";
+		nobody[i].may = "P-------";
 		nobody[i].refusal = PROBLEM_UNAUTHENTICATED;
 		walk(&nobody[i]);
 	}
@@ -345,7 +349,7 @@ static void test_what_is_over_counts_as_nothing(void **state)
 	world.now_ms += DAY;
 	log_in(&off, "bob");
 	for (size_t i = 0; i < ARRAY_LEN(all); i++) {
-		all[i]->may = "P------";
+		all[i]->may = "P-------";
 		all[i]->refusal = PROBLEM_UNAUTHENTICATED;
 		walk(all[i]);
 	}
@@ -357,7 +361,7 @@ static void test_another_role_counts_at_once(void **state)
 				 .role = ROLE_VIEWER,
 				 .password = BYTES("$argon2id$x") };
 	struct visitor v = { .name = "eve",
-			     .may = "PORTSXA",
+			     .may = "PORTSXAM",
 			     .refusal = PROBLEM_FORBIDDEN };
 	struct buf b;
 	uint64_t id;
@@ -372,14 +376,14 @@ static void test_another_role_counts_at_once(void **state)
 	assert_int_equal(book_put(auth()->book, BOOK_USER, id, buf_bytes(&b)),
 			 OK);
 	buf_fini(&b);
-	v.may = "PORT---";
+	v.may = "PORT---M";
 	walk(&v);
 }
 
 static void test_a_one_time_password_opens_only_the_way_to_another(void **state)
 {
 	struct visitor v = { .name = "admin",
-			     .may = "PO-----",
+			     .may = "PO------",
 			     .refusal = PROBLEM_MUST_CHANGE };
 
 	(void)state;
@@ -448,10 +452,10 @@ static void test_a_token_counts_before_a_cookie(void **state)
 	log_in(&v, "ann");
 	v.csrf[0] = '\0';
 	add_token(&v, "reader", SCOPE_READ, 0);
-	v.may = "PORT---";
+	v.may = "PORT---M";
 	walk(&v);
 	v.bearer[12] = v.bearer[12] == 'A' ? 'B' : 'A';
-	v.may = "P------";
+	v.may = "P-------";
 	v.refusal = PROBLEM_UNAUTHENTICATED;
 	walk(&v);
 }
@@ -459,7 +463,7 @@ static void test_a_token_counts_before_a_cookie(void **state)
 static void test_without_anybody_in_charge_nothing_is_allowed(void **state)
 {
 	struct visitor v = { .name = "local",
-			     .may = "P------",
+			     .may = "P-------",
 			     .bearer = WORLD_BEARER,
 			     .refusal = PROBLEM_UNAUTHENTICATED };
 	struct auth *a = auth();
@@ -527,6 +531,41 @@ static void test_a_call_knows_who_asks(void **state)
 	end();
 }
 
+static const char *cluster_nodes;
+
+static void put_cluster(void *, struct buf *out)
+{
+	buf_printf(out, "{\"nodes\":[%s]}", cluster_nodes);
+}
+
+#define NODE(name, version, state)                                             \
+	"{\"node\":\"" name "\",\"state\":\"" state                            \
+	"\",\"version\":\"" version "\"}"
+#define LEADER NODE("a", "0.9.0+next", "leader")
+
+static void test_a_new_scope_waits_until_no_node_runs_0_9_0(void **state)
+{
+	static const char metrics[] =
+		"{\"label\":\"p\",\"scopes\":[\"metrics\"]}";
+
+	(void)state;
+	world_port.group = put_cluster;
+	cluster_nodes = LEADER "," NODE("b", "0.9.0", "standby");
+	expect_post("/api/v1/tokens", metrics, 409, "runs 0.9.0");
+	assert_int_equal(book_count(auth()->book, BOOK_TOKEN), 0);
+	expect_post("/api/v1/tokens", "{\"label\":\"p\",\"scopes\":[\"read\"]}",
+		    201, "tty_");
+	expect_post("/api/v1/tokens/1", "{\"scopes\":[\"backoffice\"]}", 409,
+		    "runs 0.9.0");
+	cluster_nodes = LEADER "," NODE("b", "0.9.0", "silent");
+	expect_post("/api/v1/tokens", metrics, 409, "runs 0.9.0");
+	cluster_nodes = "";
+	expect_post("/api/v1/tokens", metrics, 503, "could not be read");
+	cluster_nodes = LEADER "," NODE("b", "0.9.0", "stopped");
+	expect_post("/api/v1/tokens", metrics, 201, "tty_");
+	world_port.group = NULL;
+}
+
 int main(void)
 {
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
@@ -544,6 +583,7 @@ int main(void)
 		TEST(test_without_anybody_in_charge_nothing_is_allowed),
 		TEST(test_a_refusal_says_what_would_do),
 		TEST(test_a_call_knows_who_asks),
+		TEST(test_a_new_scope_waits_until_no_node_runs_0_9_0),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -59,6 +59,15 @@ static struct bytes resources_of(struct cli *c, const cJSON *key)
 	return b.len ? buf_bytes(&b) : BYTES("all");
 }
 
+static struct bytes reach_of(const cJSON *key)
+{
+	if (json_flag(key, "backoffice"))
+		return BYTES("all (backoffice)");
+	if (json_flag(key, "inherited_grant"))
+		return BYTES("inherited grant");
+	return BYTES("own");
+}
+
 static void print_keys(struct cli *c, const cJSON *keys)
 {
 	static const char *const heads[] = { "KEY",          "CREATED",
@@ -78,8 +87,7 @@ static void print_keys(struct cli *c, const cJSON *keys)
 		table_cell(&t, json_string(k, "created_at"));
 		table_cell(&t, json_string(k, "created_by"));
 		table_expiry(&t, k);
-		table_cell(&t, json_flag(k, "own_transactions") ? BYTES("own")
-								: BYTES("all"));
+		table_cell(&t, reach_of(k));
 		table_cell(&t, resources_of(c, k));
 	}
 	table_print(&t);
@@ -121,7 +129,7 @@ int command_key_list(struct cli *c, int argc, char **argv)
 
 struct key_order {
 	const char *application, *resources, *expires, *reason, *file;
-	bool own, yes;
+	bool backoffice, own, yes;
 	bool refuse_unsigned; /* it is the first key, and that is confirmed */
 };
 
@@ -200,6 +208,8 @@ static int make_body(struct cli *c, struct key_order *o, struct buf *body)
 		put_resources(&j, o->resources);
 	if (o->own)
 		json_bool(&j, "own_transactions", true);
+	if (o->backoffice)
+		json_bool(&j, "backoffice", true);
 	if (o->refuse_unsigned)
 		json_bool(&j, "refuse_unsigned", true);
 	if (ms)
@@ -320,6 +330,7 @@ int command_key_create(struct cli *c, int argc, char **argv)
 	const struct option options[] = {
 		{ "resources", 0, &o.resources, NULL },
 		{ "own-transactions", 0, NULL, &o.own },
+		{ "backoffice", 0, NULL, &o.backoffice },
 		{ "expires", 0, &o.expires, NULL },
 		{ "out", 'o', &o.file, NULL },
 		{ "reason", 'r', &o.reason, NULL },

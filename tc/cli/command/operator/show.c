@@ -131,6 +131,7 @@ void print_head(struct cli *c, const cJSON *tx)
 	if (!at_terminal)
 		field(c, "name", tx, "name");
 	field(c, "application", tx, "application");
+	field(c, "owner", tx, "owner");
 	field(c, "started", tx, "began_at");
 	field(c, "ended", tx, "ended_at");
 	span_field(c, "age", tx, "age_ms");

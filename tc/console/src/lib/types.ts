@@ -20,6 +20,7 @@ export interface Tx {
 	kind: 'plain' | 'message' | 'saga' | null;
 	name: string | null;
 	application: string | null;
+	owner?: string;
 	began_at: string | null;
 	ended_at: string | null;
 	age_ms: number | null;
@@ -613,6 +614,7 @@ export interface Token {
 	id: string;
 	label: string;
 	scopes: string[];
+	inherited_grant: boolean;
 	created_by: string;
 	created_at: string | null;
 	expires_at: string | null;
@@ -624,6 +626,8 @@ export interface AppKey {
 	key_id: string;
 	resources: string[] | null;
 	own_transactions: boolean;
+	backoffice: boolean;
+	inherited_grant: boolean;
 	created_by: string;
 	created_at: string | null;
 	expires_at: string | null;

@@ -15,6 +15,7 @@ function KeyDialog({ first, onDone, onClose }: {
 	const [application, setApplication] = useState(first);
 	const [resources, setResources] = useState('');
 	const [own, setOwn] = useState(true);
+	const [backoffice, setBackoffice] = useState(false);
 	const names = resources.split(/[\s,]+/).filter(Boolean);
 	const now = useLive<AppKeys>(application.trim() ? path(['applications', application.trim(), 'keys']) : null);
 	const refused = now.data?.first_key_refuses ?? [];
@@ -28,7 +29,8 @@ function KeyDialog({ first, onDone, onClose }: {
 			act={(reason) =>
 				send('POST', path(['applications', application.trim(), 'keys']), {
 					reason,
-					own_transactions: own,
+					own_transactions: own && !backoffice,
+					backoffice,
 					refuse_unsigned: confirmed,
 					...(names.length > 0 ? { resources: names } : {}),
 				})
@@ -45,8 +47,12 @@ function KeyDialog({ first, onDone, onClose }: {
 				/>
 			</label>
 			<label class="check">
-				<input type="checkbox" checked={own} onChange={(e) => setOwn(e.currentTarget.checked)} />
+				<input type="checkbox" checked={own && !backoffice} disabled={backoffice} onChange={(e) => setOwn(e.currentTarget.checked)} />
 				<span>{t('key.own')}</span>
+			</label>
+			<label class="check">
+				<input type="checkbox" checked={backoffice} onChange={(e) => setBackoffice(e.currentTarget.checked)} />
+				<span>{t('key.backoffice')}</span>
 			</label>
 			{now.data?.unsigned_allowed && refused.length === 0 && (
 				<p class="notice warn wrap">{t('key.first', { application: application.trim(), n: now.data.unsigned_agents })}</p>
@@ -118,13 +124,13 @@ function Keys({ application, onAdd }: { application: string; onAdd: () => void }
 					) : (
 						<Table
 							label={t('keys.of', { application })}
-							heads={[t('key.id'), t('resources'), t('key.own'), t('made.by'), t('made'), t('expires'), t('actions')]}
+							heads={[t('key.id'), t('resources'), t('key.reach'), t('made.by'), t('made'), t('expires'), t('actions')]}
 						>
 							{keys.map((k) => (
 								<tr key={k.key_id}>
 									<td class="mono">{k.key_id}</td>
 									<td class="mono wrap">{k.resources?.length ? k.resources.join(', ') : t('any')}</td>
-									<td>{k.own_transactions ? t('yes') : t('no')}</td>
+									<td>{k.backoffice ? t('grant.all') : k.inherited_grant ? t('grant.inherited') : t('grant.own')}</td>
 									<td>{k.created_by}</td>
 									<td>
 										<When at={k.created_at} />

@@ -12,7 +12,7 @@ import { Applications } from './access-keys';
 import { Webhook } from './access-webhook';
 
 const ROLES = ['viewer', 'operator', 'admin'];
-const SCOPES = ['read', 'operate', 'admin', 'service'];
+const SCOPES = ['read', 'operate', 'admin', 'service', 'backoffice', 'metrics'];
 const DAY_MS = 86_400_000;
 
 function RoleChoice({ role, onRole }: { role: string; onRole: (role: string) => void }) {
@@ -158,6 +158,46 @@ function Users() {
 
 /* ---- tokens ---- */
 
+function Scopes({ scopes, setScopes }: { scopes: string[]; setScopes: (scopes: string[]) => void }) {
+	return (
+		<fieldset class="choices">
+			<legend>{t('scopes')}</legend>
+			{SCOPES.map((s) => (
+				<label class="choice">
+					<input
+						type="checkbox"
+						checked={scopes.includes(s)}
+						onChange={(e) =>
+							setScopes(e.currentTarget.checked ? [...scopes, s] : scopes.filter((o) => o !== s))
+						}
+					/>
+					<span>
+						<strong>{s}</strong> <span class="quiet">{word('scope', s)}</span>
+					</span>
+				</label>
+			))}
+		</fieldset>
+	);
+}
+
+function ScopesDialog({ token, onDone, onClose }: { token: Token; onDone: () => void; onClose: () => void }) {
+	const [scopes, setScopes] = useState(token.scopes);
+	return (
+		<Form
+			title={t('token.set.of', { label: token.label })}
+			verb={t('token.set')}
+			ready={scopes.length > 0}
+			reason
+			act={(reason) => send('POST', path(['tokens', token.id]), { reason, scopes })}
+			onDone={onDone}
+			onClose={onClose}
+		>
+			{token.inherited_grant && <p class="notice warn wrap">{t('token.set.inherited')}</p>}
+			<Scopes scopes={scopes} setScopes={setScopes} />
+		</Form>
+	);
+}
+
 function TokenDialog({ onDone, onClose }: {
 	onDone: (label: string, answer: { token: string }) => void;
 	onClose: () => void;
@@ -183,23 +223,7 @@ function TokenDialog({ onDone, onClose }: {
 			onClose={onClose}
 		>
 			<Text label={t('token.label')} value={label} onInput={setLabel} />
-			<fieldset class="choices">
-				<legend>{t('scopes')}</legend>
-				{SCOPES.map((s) => (
-					<label class="choice">
-						<input
-							type="checkbox"
-							checked={scopes.includes(s)}
-							onChange={(e) =>
-								setScopes(e.currentTarget.checked ? [...scopes, s] : scopes.filter((o) => o !== s))
-							}
-						/>
-						<span>
-							<strong>{s}</strong> <span class="quiet">{word('scope', s)}</span>
-						</span>
-					</label>
-				))}
-			</fieldset>
+			<Scopes scopes={scopes} setScopes={setScopes} />
 			<label class="field">
 				<span>{t('expires')}</span>
 				<select value={days} onChange={(e) => setDays(e.currentTarget.value)}>
@@ -216,6 +240,7 @@ function TokenDialog({ onDone, onClose }: {
 function Tokens() {
 	const live = useLive<{ tokens: Token[] }>('tokens', { every: 30_000 });
 	const [adding, setAdding] = useState(false);
+	const [changing, setChanging] = useState<Token | undefined>();
 	const [dropping, setDropping] = useState<Token | undefined>();
 	const [secret, setSecret] = useState<[string, string] | undefined>();
 	return (
@@ -238,7 +263,7 @@ function Tokens() {
 							{tokens.map((k) => (
 								<tr key={k.id}>
 									<td>{k.label}</td>
-									<td>{k.scopes.join(', ')}</td>
+									<td>{[...k.scopes, ...(k.inherited_grant ? [t('grant.inherited')] : [])].join(', ')}</td>
 									<td>{k.created_by}</td>
 									<td>
 										<When at={k.created_at} />
@@ -248,6 +273,9 @@ function Tokens() {
 										<When at={k.used_at} />
 									</td>
 									<td>
+										<button type="button" onClick={() => setChanging(k)}>
+											{t('token.set')}
+										</button>{' '}
 										<button type="button" onClick={() => setDropping(k)}>
 											{t('token.drop')}
 										</button>
@@ -264,6 +292,16 @@ function Tokens() {
 					onDone={(label, answer) => {
 						setAdding(false);
 						setSecret([label, answer.token]);
+						live.refresh();
+					}}
+				/>
+			)}
+			{changing && (
+				<ScopesDialog
+					token={changing}
+					onClose={() => setChanging(undefined)}
+					onDone={() => {
+						setChanging(undefined);
 						live.refresh();
 					}}
 				/>

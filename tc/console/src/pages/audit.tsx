@@ -16,7 +16,7 @@ const ACTIONS = [
 	'delete', 'release', 'job_cancel', 'saga_forward', 'saga_compensate', 'saga_skip', 'saga_complete', 'saga_refuse',
 	'hold_release', 'machine_put', 'machine_drop',
 	'subscribe', 'unsubscribe', 'login', 'login_failed', 'logout', 'password_change', 'user_add',
-	'user_set', 'user_remove', 'token_create', 'token_revoke', 'key_create', 'key_revoke', 'webhook_test',
+	'user_set', 'user_remove', 'token_create', 'token_set', 'token_revoke', 'key_create', 'key_revoke', 'webhook_test',
 	'group_move', 'password_rehash', 'denied',
 ];
 

@@ -177,6 +177,7 @@ function Head({ tx }: { tx: TxDetail }) {
 				[t('kind'), tx.kind && word('kind', tx.kind)],
 				[t('name'), tx.name],
 				[t('application'), tx.application],
+				[t('owner'), tx.owner],
 				[
 					t('machine'),
 					tx.machine && (tx.run?.definition ? (

@@ -142,6 +142,8 @@ static void put_key(struct json *j, const struct app_key_record *k,
 		put_rule(j, k->rules[i]);
 	json_end(j);
 	json_bool(j, "own_transactions", k->own_only);
+	json_bool(j, "backoffice", k->backoffice);
+	json_bool(j, "inherited_grant", k->inherited_grant);
 	json_text(j, "created_by", k->created_by);
 	view_when(j, "created_at", k->created_wall_ms);
 	view_when(j, "expires_at", k->expires_wall_ms);
@@ -264,6 +266,7 @@ enum http_verdict http_key_list(const struct http_api *api,
 
 struct key_body {
 	struct bytes resources, reason;
+	bool backoffice;
 	bool own_transactions, refuse_unsigned;
 	uint64_t expires_in_ms;
 };
@@ -272,6 +275,7 @@ static const struct field members[] = {
 	FIELD(struct key_body, resources, FIELD_LIST, false, RULES_MAX),
 	FIELD(struct key_body, own_transactions, FIELD_FLAG, false, 0),
 	FIELD(struct key_body, refuse_unsigned, FIELD_FLAG, false, 0),
+	FIELD(struct key_body, backoffice, FIELD_FLAG, false, 0),
 	FIELD(struct key_body, expires_in_ms, FIELD_NUMBER, false, SPAN_MAX),
 	FIELD(struct key_body, reason, FIELD_TEXT, false, REASON_MAX),
 };
@@ -480,6 +484,13 @@ enum http_verdict http_key_create(const struct http_api *api,
 	buf_init(&id, &call->arena->as_mem);
 	key.key_id = draw_id(port->auth->entropy, &id);
 	key.own_only = body.own_transactions;
+	key.backoffice = body.backoffice;
+	if (key.own_only && key.backoffice) {
+		(void)body_refuse(
+			call, answer, NULL, "backoffice",
+			"omitted with \"own_transactions\", which it contradicts");
+		return HTTP_ANSWERED;
+	}
 	key.created_by = http_actor(call);
 	key.created_wall_ms = port->wall_ms(port->ctx);
 	if (body.expires_in_ms)

@@ -1,5 +1,6 @@
 #include "tc/door/http/route/list.h"
 
+#include "tc/door/http/authorize.h"
 #include "tc/door/http/filter.h"
 #include "tc/door/http/find/tx_cursor.h"
 #include "tc/door/http/query.h"
@@ -224,7 +225,8 @@ enum http_verdict http_list_own_sagas(const struct http_api *api,
 {
 	struct own_list own = {
 		.api = api,
-		.search = { .own_only = true, .owner = call->actor.name },
+		.search = { .own_only = http_reach(call) != REACH_ALL,
+			    .owner = call->actor.name },
 	};
 	bool understood = query_read(call, answer, take_own, &own);
 	struct json j;
@@ -232,7 +234,7 @@ enum http_verdict http_list_own_sagas(const struct http_api *api,
 	if (own.search.business_key.len == 0) {
 		http_problem(
 			answer, PROBLEM_FORBIDDEN,
-			"this token may only look up its own sagas, with "
+			"this token may only look up sagas with "
 			"?business_key=…; listing all of them requires the "
 			"scope read");
 		return HTTP_ANSWERED;

@@ -1,13 +1,14 @@
 #include "tc/door/http/routes.h"
 
 #include "base/xid.h"
+#include "tc/door/http/authorize.h"
 #include "tc/door/http/order.h"
 #include "tc/door/http/reply.h"
 #include "tc/door/http/transaction.h"
 
 /*
- * The answer to a step of a saga that waits for one. Anybody who may begin
- * transactions may give it: services, too. Who did stands in the audit log.
+ * The answer to a step of a saga that waits for one. The saga's owner, a
+ * back office or an operator may give it. Who did stands in the audit log.
  *
  *   POST /api/v1/sagas/{}/complete  {"step" | "task", "result",
  *                                    "reason","revision"}
@@ -15,8 +16,6 @@
  *                                    "reason","revision"}
  *   POST /api/v1/sagas/complete, refuse
  *                                   the same with "business_key" and "machine"
- *
- * A token that may not list sagas finds by key only those that it started.
  */
 
 #define ERROR_MAX   255
@@ -56,7 +55,7 @@ static bool find_by_key(const struct http_api *api, struct http_call *call,
 	const struct saga_search search = {
 		.business_key = s->business_key,
 		.machine = s->machine,
-		.own_only = !auth_allows(&call->actor, ACTION_READ),
+		.own_only = http_reach(call) != REACH_ALL,
 		.owner = call->actor.name,
 		.answer = request,
 	};
@@ -74,11 +73,8 @@ static bool find_by_key(const struct http_api *api, struct http_call *call,
 			     SHORT(s->business_key), why);
 		return false;
 	}
-	if (s->machine.len == 0) {
+	if (s->machine.len == 0)
 		request->business_key = search.business_key;
-		request->own_only = search.own_only;
-		request->starter = search.owner;
-	}
 	buf_init(&xid, &call->arena->as_mem);
 	xid_format(&xid, api->port->coordinator, number);
 	if (buf_error(&xid) != OK) {

@@ -2,6 +2,7 @@
 
 #include "base/credential.h"
 #include "tc/door/http/archive.h"
+#include "tc/door/http/authorize.h"
 #include "tc/door/http/reply.h"
 #include "tc/door/http/route/agent.h"
 #include "tc/door/http/routes.h"
@@ -12,7 +13,8 @@
 /*
  * GET /api/v1/transactions/{xid}. An unfinished one comes from the core with
  * its branches; a finished one from the archive; one that the archive has
- * dropped may still have a tombstone.
+ * dropped may still have a tombstone. Of another owner's work, a service gets only
+ * the status.
  */
 
 /* What is known of its course besides the lines of its history. */
@@ -20,6 +22,8 @@ struct course {
 	int kind; /* enum gtx_kind; < 0: not known */
 	uint64_t began_ms, ended_ms;
 	enum gtx_status status;
+	enum end_mark mark;
+	uint64_t owner; /* owner_hash() */
 };
 
 struct parts {
@@ -140,8 +144,11 @@ static void the_archived(void *ctx, const struct archive *gtx)
 {
 	struct parts *parts = ctx;
 
-	*parts->course = (struct course){ (int)gtx->kind, gtx->began_wall_ms,
-					  gtx->ended_wall_ms, gtx->status };
+	*parts->course = (struct course){ .kind = (int)gtx->kind,
+					  .began_ms = gtx->began_wall_ms,
+					  .ended_ms = gtx->ended_wall_ms,
+					  .status = gtx->status,
+					  .mark = gtx->mark };
 	view_archived(parts->json, parts->coordinator, gtx);
 	view_unconfirmed(parts->json, gtx->unconfirmed);
 	if (parts->run)
@@ -149,6 +156,9 @@ static void the_archived(void *ctx, const struct archive *gtx)
 	json_array(parts->json, "branches");
 	parts->rc = archive_branches(gtx, parts->arena, each_past, parts->json);
 	json_end(parts->json);
+	if (parts->rc == OK)
+		parts->rc =
+			archive_owner(gtx, parts->arena, &parts->course->owner);
 }
 
 /* The branches are handed out during core_show(), its own view is only there
@@ -175,8 +185,10 @@ static int show_unfinished(const struct http_api *api, struct http_call *call,
 	if (rc != OK)
 		return rc;
 	json_end(&inner);
-	*course = (struct course){ (int)gtx.kind, gtx.began_wall_ms, 0,
-				   gtx.status };
+	*course = (struct course){ .kind = (int)gtx.kind,
+				   .began_ms = gtx.began_wall_ms,
+				   .status = gtx.status,
+				   .owner = owner_hash(gtx.owner) };
 	view_gtx(j, port->coordinator, &gtx);
 	json_null(j, "unconfirmed");
 	if (run)
@@ -195,14 +207,15 @@ static int show_finished(const struct http_api *api, struct http_call *call,
 			       .course = course,
 			       .run = course->kind == KIND_SAGA,
 			       .arena = call->arena };
-	enum gtx_status status;
 	int rc = store_archived_one(port->store(port->ctx), call->number,
 				    the_archived, &parts);
 
 	if (rc == E_NOTFOUND &&
-	    core_outcome(core, call->number, &status) == OK) {
-		view_outcome(j, port->coordinator, call->number, status,
-			     core_end_mark(core, call->number));
+	    core_outcome(core, call->number, &course->status) == OK) {
+		course->mark = core_end_mark(core, call->number);
+		course->owner = core_tombstone_owner(core, call->number);
+		view_outcome(j, port->coordinator, call->number, course->status,
+			     course->mark);
 		json_null(j, "unconfirmed");
 		if (parts.run)
 			json_null(j, "run");
@@ -362,6 +375,33 @@ static int show(const struct http_api *api, struct http_call *call,
 	return rc == OK && want >= 0 && course->kind != want ? E_NOTFOUND : rc;
 }
 
+/* Replaces the answer. A saga's route refuses, since a missing run would pass for an empty result. */
+static void show_status_only(const struct http_api *api, struct http_call *call,
+			     struct http_answer *answer, int kind,
+			     const struct course *course)
+{
+	static const char *const lists[] = { "branches", "history",
+					     "timeline" };
+	struct json j;
+
+	if (kind == KIND_SAGA) {
+		http_problem(
+			answer, PROBLEM_FORBIDDEN,
+			"%.*s belongs to another service, so %.*s can only read its status, from /api/v1/transactions; " OWNER_REMEDY,
+			SHORT(call->xid), SHORT(call->actor.name));
+		return;
+	}
+	j = http_answer_json(answer, 200);
+	json_object(&j, NULL);
+	view_outcome(&j, api->port->coordinator, call->number, course->status,
+		     course->mark);
+	json_bool(&j, "status_only", true);
+	json_null(&j, "unconfirmed");
+	for (size_t i = 0; i < ARRAY_LEN(lists); i++)
+		json_raw(&j, lists[i], BYTES("[]"));
+	json_end(&j);
+}
+
 enum http_verdict http_show_kind(const struct http_api *api,
 				 struct http_call *call,
 				 struct http_answer *answer, int kind,
@@ -378,6 +418,11 @@ enum http_verdict http_show_kind(const struct http_api *api,
 	rc = show(api, call, &j, kind, run, &course);
 	if (rc == E_NOTFOUND) {
 		say_unknown(api, call, answer, kind);
+		return HTTP_ANSWERED;
+	}
+	if (rc == OK && owner_excludes(course.owner, call->actor.name,
+				       http_read_reach(call))) {
+		show_status_only(api, call, answer, kind, &course);
 		return HTTP_ANSWERED;
 	}
 	if (rc == OK) {

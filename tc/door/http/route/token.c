@@ -41,12 +41,12 @@ static void put_token(struct json *j, uint64_t id,
 	json_id(j, "id", id);
 	json_text(j, "label", r->label);
 	keep_put_scopes(j, r->scopes);
-	json_bool(j, "inherited_grant", r->inherited_grant);
 	json_text(j, "created_by", r->created_by);
 	view_when(j, "created_at", r->created_wall_ms);
 	view_when(j, "expires_at", r->expires_wall_ms);
 	json_bool(j, "expired", api_token_over(r, wall_ms));
 	view_when(j, "used_at", r->used_wall_ms);
+	json_bool(j, "inherited_grant", r->inherited_grant);
 }
 
 struct token_list {

@@ -147,14 +147,19 @@ static int admit_server(struct treaty_xa *xa)
 	return rc;
 }
 
-/* MySQL has no transaction id. Its field tells a stand-in the thread that the gid lacks. */
+/* MySQL has no transaction id. Its field tells a stand-in the thread that the gid lacks.
+ * After PQreset(), the pid in the gid is that of an earlier session. */
 static void put_branch_data(struct buf *out, const struct treaty_xa *xa,
 			    const char *xact)
 {
+	PGconn *pg = db_pg(xa->db);
+	const bool real_pid = pg && xa->detaching != 0 &&
+			      xa->detaching == (uint32_t)PQbackendPID(pg);
 	char thread[12];
 
 	(void)snprintf(thread, sizeof thread, "%u", (unsigned)xa->detaching);
-	xa_data_put(out, xa->session, xa->detaching ? thread : xact);
+	xa_data_put(out, xa->session, real_pid,
+		    !pg && xa->detaching ? thread : xact);
 }
 
 static int enlist(struct treaty_xa *xa, struct treaty_tx *tx, uint64_t *branch)

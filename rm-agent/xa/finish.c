@@ -102,6 +102,41 @@ static uint64_t session_to_await(const struct finishing *f)
 	       (uint32_t)strtoull(f->mark.xact, NULL, 10);
 }
 
+/* Whether this is a stand-in that has no session by which to tell that the program has gone. */
+static bool may_live(const struct finishing *f)
+{
+	if (!f->r->stands_in)
+		return false;
+	return f->r->server->pinned
+		       ? (uint32_t)session_to_await(f) == XA_NO_THREAD
+		       : !f->mark.real_pid;
+}
+
+/* A branch whose program may live is only looked up, because an operator may have finished it. */
+static int finish_unless_may_live(const struct finishing *f, struct db *db,
+				  enum xa_answer *answer)
+{
+	*answer = XA_ANSWER_NOTA;
+	return may_live(f)
+		       ? OK
+		       : f->r->server->finish(db, f->gid, f->commit, answer);
+}
+
+/* Appends to f->why if a stand-in must leave the branch. */
+static int check_stand_in(const struct finishing *f, struct db *db)
+{
+	const struct xa_server *s = f->r->server;
+	bool is_listed = false;
+	int rc;
+
+	if (!may_live(f))
+		return s->stand_in ? s->stand_in(db, f->gid, f->why) : OK;
+	rc = s->listed(db, f->gid, &is_listed);
+	if (rc == OK && is_listed)
+		buf_put_text(f->why, XA_SESSION_UNKNOWN);
+	return rc;
+}
+
 static int wait_gone(const struct finishing *f, struct db *db, bool *gone)
 {
 	const uint64_t session = session_to_await(f);
@@ -157,7 +192,7 @@ static enum branch_status on_own(const struct finishing *f, struct db *db)
 	if (rc == OK && waits)
 		(void)poll(NULL, 0, GRACE_MS);
 	if (rc == OK)
-		rc = s->finish(db, f->gid, f->commit, &answer);
+		rc = finish_unless_may_live(f, db, &answer);
 	return rc == OK ? judge(f, db, answer) : later_db(f, db, rc);
 }
 
@@ -166,7 +201,7 @@ static enum branch_status on_successor(const struct finishing *f, struct db *db,
 				       const struct standing *standing)
 {
 	enum xa_answer answer = XA_ANSWER_NOTA;
-	int rc = f->r->server->finish(db, f->gid, f->commit, &answer);
+	int rc = finish_unless_may_live(f, db, &answer);
 
 	if (rc != OK)
 		return later_db(f, db, rc);
@@ -232,8 +267,8 @@ static enum branch_status elsewhere(const struct finishing *f)
 	}
 	rc = identity_judge(f->r->identity, db, f->mark.stamp, &standing);
 	if (rc == OK && standing.succession != SUCCESSION_NONE &&
-	    f->r->stands_in && f->r->server->stand_in)
-		rc = f->r->server->stand_in(db, f->gid, f->why);
+	    f->r->stands_in)
+		rc = check_stand_in(f, db);
 	if (rc != OK)
 		status = later_db(f, db, rc);
 	else if (standing.succession == SUCCESSION_NONE)
@@ -392,10 +427,11 @@ enum branch_status xa_finish(struct xa_resource *r, const struct xa_gid *gid,
 
 /* ---- the coordinator's command ---- */
 
-void xa_data_put(struct buf *out, uint64_t session, const char *xact)
+void xa_data_put(struct buf *out, uint64_t session, bool real_pid,
+		 const char *xact)
 {
-	buf_printf(out, "xa1 %llu %s", (unsigned long long)session,
-		   xact[0] ? xact : "-");
+	buf_printf(out, "xa1 %s%llu %s", real_pid ? "0" : "",
+		   (unsigned long long)session, xact[0] ? xact : "-");
 }
 
 int xa_data_get(struct bytes data, uint64_t *session, struct xa_mark *mark)
@@ -418,6 +454,7 @@ int xa_data_get(struct bytes data, uint64_t *session, struct xa_mark *mark)
 	*session = strtoull(text + 4, &end, 10);
 	if (end == text + 4 || *end != ' ')
 		return E_CORRUPT;
+	mark->real_pid = text[4] == '0' && *session != 0;
 	end++;
 	len = strlen(end);
 	if (strcmp(end, "-") == 0)

@@ -49,10 +49,18 @@ static int run_on(struct db *db, const char *verb, const struct xa_gid *gid,
 	return rc;
 }
 
+/* A pooler makes up the pid in its handshake. */
 static int session(struct db *db, uint64_t *out, uint32_t *detaching)
 {
-	*detaching = 0;
-	*out = (uint64_t)PQbackendPID(db_pg(db));
+	const uint32_t pid = (uint32_t)PQbackendPID(db_pg(db));
+	PGresult *r = PQexec(db_pg(db), "SELECT pg_catalog.pg_backend_pid()");
+	const bool own = PQresultStatus(r) == PGRES_TUPLES_OK &&
+			 PQntuples(r) == 1 &&
+			 strtoull(PQgetvalue(r, 0, 0), NULL, 10) == pid;
+
+	PQclear(r);
+	*detaching = own ? pid : 0;
+	*out = pid;
 	return OK;
 }
 

@@ -163,8 +163,10 @@ enum branch_status xa_finish(struct xa_resource *r, const struct xa_gid *gid,
 			     const struct xa_mark *mark, bool commit,
 			     uint64_t attempt, struct buf *why);
 
-/* What a branch tells the coordinator for its second phase. */
-void xa_data_put(struct buf *out, uint64_t session, const char *xact);
+/* What a branch tells the coordinator for its second phase. `real_pid` (xa_mark) becomes a
+ * leading zero of the session, which version 0.9.0 can read. */
+void xa_data_put(struct buf *out, uint64_t session, bool real_pid,
+		 const char *xact);
 /* E_CORRUPT. */
 MUST_CHECK int xa_data_get(struct bytes data, uint64_t *session,
 			   struct xa_mark *mark);

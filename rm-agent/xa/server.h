@@ -28,6 +28,8 @@ struct xa_mark {
 	uint64_t began_us;
 	const char *table; /* MySQL: `schema`.`table` */
 	bool read_only;    /* the branch was started so */
+	/* PostgreSQL's phase two: the gid's pid is known to be a backend's, not a pooler's. */
+	bool real_pid;
 };
 
 /* MySQL: stands for the thread id of a session that its own application must not wait for or
@@ -42,10 +44,12 @@ static inline bool xa_has_thread(const struct xa_gid *gid)
 /* A branch's error at an agent that stands in for its program (stand_in.h). */
 #define XA_SESSION_LIVES                                                       \
 	"its program is not connected to treatyd, but its database session lives; if the program is dead, end the session "
+#define XA_SESSION_UNKNOWN                                                     \
+	"its program is not connected to treatyd, but may live: a pooler or libtreaty 0.9 hides its database session; start the program, or if it is dead, run the statement that `treaty tx show` gives"
 
 struct xa_server {
 	/* Id of the session: backend pid; start of the server and thread id.
-	 * *detaching: the thread id if the session detaches its branches, and is not pooled; else 0. */
+	 * *detaching: the pid or thread id if the session detaches its branches, and is not pooled; else 0. */
 	int (*session)(struct db *db, uint64_t *out, uint32_t *detaching);
 	int (*begin)(struct db *db, const struct xa_gid *gid, bool read_only);
 	/*

@@ -6,7 +6,8 @@
  *
  *  - treatyd sends such a command only while the branch's application has no agent.
  *  - A program may only be cut off from treatyd. So a branch is left alone while the session
- *    that began it lives, and that session is never ended.
+ *    that began it lives, and that session is never ended. A branch that names no such session,
+ *    as behind a pooler, is left to the program or to an operator.
  *  - The XA resource is not offered, and each command opens its own connection. A database
  *    without XA costs nothing, and a missing right becomes the branch's error.
  */

@@ -6,14 +6,18 @@ usage: xa_agent.py SOURCE TREATYD TREATY TREATY_PROXY XA_JOB [CASE…]
 
 import atexit
 import json
+import os
 import signal
+import socket
 import subprocess
 import sys
+import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from pathlib import Path
 from urllib.parse import urlsplit
 
-from fixture import Process, check, check_equal, output, select_cases, until
+from fixture import Process, check, check_equal, free_port, output, select_cases, until
 from proxy_world import KINDS, ProxyWorld
 
 w = ProxyWorld(*sys.argv[1:5])
@@ -103,6 +107,66 @@ def the_branch_of_a_living_program_is_left_to_it() -> None:
             check_equal("the end", (job.returncode, balance(dsn)), (0, 1))
 
 
+def start_pgbouncer() -> str:
+    server, port, path = urlsplit(PG), free_port(), Path(w.folder, "pgbouncer.ini")
+    path.write_text(
+        f"[databases]\n* = host=127.0.0.1 port={server.port} user={server.username} password={server.password}\n"
+        f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\n"
+        "unix_socket_dir =\nauth_type = any\npool_mode = transaction\n"
+        + ("user = postgres\n" if os.geteuid() == 0 else "")
+    )
+    Process(["pgbouncer", path], w.folder + "/pgbouncer.log").start().listening(port)
+    return PG.replace(f":{server.port}/", f":{port}/")
+
+
+def start_mysql_pooler() -> str:
+    """Stands for a pooler by making up the thread id in the server's greeting."""
+    port, listener = urlsplit(MY).port, socket.create_server(("127.0.0.1", 0))
+
+    def copy(source: socket.socket, target: socket.socket) -> None:
+        with suppress(OSError):
+            while data := source.recv(65536):
+                target.sendall(data)
+        with suppress(OSError):
+            target.shutdown(socket.SHUT_RDWR)
+
+    def serve() -> None:
+        while True:
+            client, server = listener.accept()[0], socket.create_connection(("127.0.0.1", port))
+            greeting = bytearray(server.recv(65536))
+            greeting[greeting.index(0, 5) + 4] ^= 0x40  # the id follows the version
+            client.sendall(greeting)
+            for ends in (client, server), (server, client):
+                threading.Thread(target=copy, args=ends, daemon=True).start()
+
+    threading.Thread(target=serve, daemon=True).start()
+    return MY.replace(f":{port}/", f":{listener.getsockname()[1]}/")
+
+
+def a_branch_that_names_no_session_is_left_to_its_program_or_an_operator() -> None:
+    with agent(PG, MY):
+        for dsn, pooler in (PG, start_pgbouncer()), (MY, start_mysql_pooler()):
+            for done, lives in enumerate((True, False)):
+                xid, job = prepare(pooler)
+                if lives:
+                    job.send_signal(signal.SIGSTOP)
+                    w.tc.stop()
+                    w.tc.start()
+                else:
+                    kill(job)
+                w.tc.decide(xid, "commit")
+                await_error(xid, "may live: a pooler or libtreaty 0.9 hides its database session")
+                await_error(xid, "the statement that `treaty tx show` gives")
+                check("the branch is still prepared", prepared(dsn) and balance(dsn) == done)
+                if lives:
+                    job.send_signal(signal.SIGCONT)
+                else:
+                    w.sql(dsn, w.tc.api(f"transactions/{xid}")["branches"][0]["prepared"]["statement"])
+                until("it is committed", lambda xid=xid: w.tc.status(xid) == "Committed")
+                job.communicate(timeout=90)
+                check_equal("the balance", balance(dsn), done + 1)
+
+
 def a_missing_right_is_named() -> None:
     w.sql(PG, "CREATE ROLE payer LOGIN PASSWORD 'secret'; CREATE ROLE keeper LOGIN PASSWORD 'secret'")
     w.sql(MY, "CREATE USER keeper IDENTIFIED BY 'secret'; GRANT ALL ON test.* TO keeper")
@@ -135,6 +199,7 @@ CASES = [
     a_read_after_a_commit_sees_its_rows,
     the_agent_finishes_the_branch_of_a_dead_program,
     the_branch_of_a_living_program_is_left_to_it,
+    a_branch_that_names_no_session_is_left_to_its_program_or_an_operator,
     a_missing_right_is_named,
 ]
 for each in PG, MY:

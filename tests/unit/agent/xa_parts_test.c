@@ -119,12 +119,15 @@ static void test_data_of_a_branch_reads_back(void **state)
 
 	(void)state;
 	buf_init(&b, &mem_heap);
-	xa_data_put(&b, 77, "123");
+	assert_int_equal(xa_data_get(BYTES("xa1 77 123"), &session, &mark), OK);
+	assert_false(mark.real_pid); /* as 0.9.0 writes it */
+	xa_data_put(&b, 77, true, "123");
 	assert_int_equal(xa_data_get(buf_bytes(&b), &session, &mark), OK);
 	assert_int_equal(session, 77);
+	assert_true(mark.real_pid);
 	assert_string_equal(mark.xact, "123");
 	buf_clear(&b);
-	xa_data_put(&b, UINT64_MAX, "");
+	xa_data_put(&b, UINT64_MAX, false, "");
 	assert_int_equal(xa_data_get(buf_bytes(&b), &session, &mark), OK);
 	assert_true(session == UINT64_MAX);
 	assert_string_equal(mark.xact, "");

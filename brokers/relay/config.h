@@ -52,10 +52,11 @@ struct cluster_config {
 	uint64_t cloudevents;     /* 0 or 1 */
 	const char *partitioner;  /* kafka */
 	const char *vhost;        /* amqp */
+	const char *bound_queues; /* amqp */
 	uint64_t dedup_keep_ms;   /* redis */
 	uint64_t database;        /* redis */
 	uint64_t wait_replicas;   /* redis */
-	bool weak_durability;     /* redis, nats */
+	bool weak_durability;     /* redis, nats, amqp */
 	const char *barrier_tags; /* redis; NULL for other brokers */
 	struct property *properties;
 	size_t n_properties;

@@ -81,10 +81,15 @@ const struct relay_setting cluster_settings[] = {
 	{ "0", "redis",
 	  { "wait_replicas", NULL, SET_NUMBER, CLUSTER(wait_replicas), 0, 64, false,
 	  "How many Redis replicas must acknowledge a write (WAIT) before it counts." } },
-	{ "no", "redis nats",
+	{ "no", "redis nats amqp",
 	  { "weak_durability", NULL, SET_YES_NO, CLUSTER(weak_durability), 0, 1, false,
-	  "Accept a Redis without appendonly, or a JetStream stream in memory, whose crash\n"
-	  "loses delivered events. Otherwise its events are held." } },
+	  "Accept a broker whose restart may lose delivered events: a Redis without appendonly,\n"
+	  "a JetStream stream in memory, or a RabbitMQ queue that is not known to be durable.\n"
+	  "Otherwise its events are held." } },
+	{ "", "amqp",
+	  { "bound_queues", NULL, SET_WORDS, CLUSTER(bound_queues), 0, 0, false,
+	  "The queues, separated by spaces, to which the exchanges in topics route. Events for\n"
+	  "an exchange are held unless this lists a queue, and each is durable." } },
 	{ "", "redis",
 	  { "barrier_tags", NULL, SET_WORDS, CLUSTER(barrier_tags), 0, 0, false,
 	  "The hash tags, separated by spaces, of barriers in this Redis. The relay answers\n"
@@ -149,8 +154,9 @@ void relay_settings_print(struct buf *out)
 		"#\n# partitioner = murmur2_random\n# security.protocol = SASL_SSL\n# sasl.mechanism = SCRAM-SHA-512\n"
 		"\n# [nats://hub] takes the same settings, and weak_durability. With tls://host:port,\n"
 		"# or any of tls.ca_file, tls.cert_file and tls.key_file, TLS is mandatory.\n"
-		"\n# [amqp://shop] takes the same settings, and:\n"
-		"#\n# vhost = /\n#\n"
+		"\n# [amqp://shop] takes the same settings, weak_durability, and these. bound_queues\n"
+		"# lists the queues behind the exchanges in topics.\n"
+		"#\n# vhost = /\n# bound_queues = orders\n#\n"
 		"# With tls.ca_file, or tls.verify = none, TLS is mandatory.\n"
 		"\n# [rocketmq://mq] takes the same settings; address lists the name servers. For a\n"
 		"# topic on several brokers, fix the queues over which keys are spread:\n"

@@ -5,6 +5,8 @@
 #include "base/sidecar/secret.h"
 #include "brokers/relay/amqp/amqp_channel.h"
 #include "brokers/relay/amqp/amqp_login.h"
+#include "brokers/relay/amqp/amqp_probe.h"
+#include "brokers/relay/amqp/amqp_queues.h"
 #include "brokers/relay/broker.h"
 #include "brokers/relay/config.h"
 #include "brokers/relay/worker.h"
@@ -40,6 +42,7 @@ struct broker {
 	amqp_connection_state_t conn; /* NULL: not connected */
 	struct channel channels[RABBIT_CHANNELS];
 	size_t n_channels; /* negotiated with the broker */
+	struct rabbit_queues queues;
 	struct list waiting;
 	struct backoff backoff;
 	uint64_t expiry_due_ms;
@@ -101,6 +104,7 @@ static void connect_now(struct broker *b)
 	for (size_t i = 0; i < b->n_channels; i++)
 		channel_reset(&b->channels[i], b->conn,
 			      (amqp_channel_t)(i + 1));
+	rabbit_queues_forget(&b->queues);
 	backoff_reset(&b->backoff);
 	b->error[0] = '\0';
 	LOG_INFO("connected to the broker", LOG_S("cluster", b->c->name),
@@ -183,10 +187,17 @@ static bool send_batch(struct broker *b)
 	LIST_EACH(node, &b->waiting) {
 		struct inflight *p = CONTAINER_OF(node, struct inflight, link);
 		struct channel *c = channel_of(b, p);
+		const char *held;
 
 		if (b->blocked || n == BATCH)
 			break;
-		if (channel_can_send(c)) {
+		held = rabbit_queues_why_held(&b->queues, p->target->topic,
+					      buf_text(&b->password),
+					      b->attempts - 1);
+		if (held) {
+			list_remove(node);
+			inflight_end(p, TREATY_MSG_RETRY, held);
+		} else if (channel_can_send(c)) {
 			list_remove(node);
 			inflight_set_deadline(p, b->c->timeout_ms);
 			rc = channel_send(c, p);
@@ -270,6 +281,7 @@ static void amqp_free(struct broker *b)
 	if (b->password.data)
 		explicit_bzero(b->password.data, b->password.len);
 	buf_fini(&b->password);
+	rabbit_queues_fini(&b->queues);
 	mem_free(&mem_heap, b);
 }
 
@@ -277,7 +289,7 @@ static int amqp_open(struct broker **out, const struct cluster_config *c,
 		     struct buf *why)
 {
 	struct broker *b = mem_alloc(&mem_heap, sizeof *b);
-	int rc = OK;
+	int rc;
 
 	if (!b)
 		return E_NOMEM;
@@ -286,7 +298,8 @@ static int amqp_open(struct broker **out, const struct cluster_config *c,
 	for (size_t i = 0; i < RABBIT_CHANNELS; i++)
 		channel_init(&b->channels[i]);
 	buf_init(&b->password, &mem_heap);
-	if (*c->password_file)
+	rc = rabbit_queues_init(&b->queues, c);
+	if (rc == OK && *c->password_file)
 		rc = secret_read_file(c->password_file, &b->password, why);
 	if (rc == OK)
 		rc = worker_start(&b->worker, amqp_thread, b, why);

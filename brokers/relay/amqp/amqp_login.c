@@ -1,9 +1,7 @@
 #include "brokers/relay/amqp/amqp_login.h"
 
 #include "base/sidecar/address.h"
-#include "base/sidecar/secret.h"
 #include "base/utf8.h"
-#include "brokers/relay/amqp/amqp_channel.h"
 #include "brokers/relay/config.h"
 
 #include <netinet/in.h>
@@ -114,7 +112,7 @@ static int new_socket(amqp_socket_t **out, amqp_connection_state_t conn,
 
 /* ---- settings ---- */
 
-static unsigned count_addresses(const char *text)
+unsigned rabbit_count_addresses(const char *text)
 {
 	struct address a;
 	unsigned n = 0;
@@ -148,7 +146,7 @@ int rabbit_check(const struct cluster_config *c, int *line, struct buf *why)
 			c->topics[i]);
 		return E_INVALID;
 	}
-	if (count_addresses(c->address) == 0) {
+	if (rabbit_count_addresses(c->address) == 0) {
 		buf_printf(
 			why,
 			"address = %s: must be host:port; several nodes are separated by commas",
@@ -164,17 +162,6 @@ int rabbit_check(const struct cluster_config *c, int *line, struct buf *why)
 	rc = conn ? new_socket(&socket, conn, c, line, why) : E_NOMEM;
 	(void)amqp_destroy_connection(conn);
 	return rc;
-}
-
-void rabbit_lint(const struct cluster_config *c, struct findings *f)
-{
-	if (*c->password_file && !*c->user)
-		finding(f, c->line,
-			"[%s] has a password_file and no user, so it would log in as guest",
-			c->name);
-	if (!*c->vhost || strlen(c->vhost) > UINT8_MAX)
-		finding(f, c->line,
-			"vhost must have 1 to 255 bytes; RabbitMQ's default is /");
 }
 
 /* ---- the connection ---- */
@@ -264,7 +251,7 @@ amqp_connection_state_t rabbit_connect(const struct cluster_config *c,
 {
 	amqp_connection_state_t conn = amqp_new_connection();
 	const char *text = c->address;
-	unsigned n = count_addresses(text);
+	unsigned n = rabbit_count_addresses(text);
 	struct address a;
 
 	REQUIRE(n > 0); /* rabbit_check() */
@@ -274,61 +261,4 @@ amqp_connection_state_t rabbit_connect(const struct cluster_config *c,
 		return conn;
 	(void)amqp_destroy_connection(conn); /* accepts NULL */
 	return NULL;
-}
-
-/* ---- --connect ---- */
-
-/* A passive declaration creates nothing, and fails if the exchange or queue is missing. */
-static bool probe_topic(amqp_connection_state_t conn, const char *topic)
-{
-	amqp_bytes_t exchange = channel_exchange(topic);
-
-	if (exchange.len > 0)
-		return amqp_exchange_declare(conn, 1, exchange,
-					     amqp_empty_bytes, 1, 0, 0, 0,
-					     amqp_empty_table) != NULL;
-	return amqp_queue_declare(conn, 1,
-				  amqp_cstring_bytes(topic + (*topic == '/')),
-				  1, 0, 0, 0, amqp_empty_table) != NULL;
-}
-
-static bool probe_node(const struct cluster_config *c, const char *password,
-		       unsigned number, struct buf *why)
-{
-	const struct timeval timeout = {
-		.tv_sec = (time_t)(c->timeout_ms / 1000 + 1)
-	};
-	amqp_connection_state_t conn = rabbit_connect(c, password, number, why);
-	bool good;
-
-	if (!conn)
-		return false;
-	(void)amqp_set_rpc_timeout(conn, &timeout);
-	good = amqp_channel_open(conn, 1) != NULL;
-	for (size_t i = 0; i < c->n_topics && good; i++)
-		good = probe_topic(conn, c->topics[i]);
-	if (!good)
-		rabbit_format_error(why, amqp_get_rpc_reply(conn));
-	(void)amqp_connection_close(conn, AMQP_REPLY_SUCCESS);
-	(void)amqp_destroy_connection(conn);
-	return good;
-}
-
-int rabbit_probe(const struct cluster_config *c, struct buf *why)
-{
-	struct buf password;
-	int rc = OK;
-
-	buf_init(&password, &mem_heap);
-	if (*c->password_file)
-		rc = secret_read_file(c->password_file, &password, why);
-	for (unsigned i = 0; i < count_addresses(c->address) && rc == OK; i++) {
-		buf_clear(why);
-		buf_printf(why, "node %u of %s: ", i + 1, c->address);
-		rc = probe_node(c, buf_text(&password), i, why) ? OK : E_IO;
-	}
-	if (password.data)
-		explicit_bzero(password.data, password.len);
-	buf_fini(&password);
-	return rc;
 }

@@ -5,16 +5,16 @@
 
 #include "base/buf.h"
 #include "brokers/relay/amqp/rabbitmq.h"
-#include "brokers/relay/check.h"
 
 #define RABBIT_CHANNELS 64 /* requested per connection */
 
 struct cluster_config;
 
-/* As a broker_kind's check(), lint() and probe(). */
+/* As a broker_kind's check(). */
 int rabbit_check(const struct cluster_config *c, int *line, struct buf *why);
-void rabbit_lint(const struct cluster_config *c, struct findings *f);
-int rabbit_probe(const struct cluster_config *c, struct buf *why);
+
+/* Of the setting `address`; 0 if it is malformed. */
+unsigned rabbit_count_addresses(const char *text);
 
 /*
  * Connects to address `number`, modulo the address count, and logs in. Each step may

@@ -41,7 +41,7 @@ static const char *section(struct world *w, const char *topics)
 {
 	live_print(w->section, sizeof w->section,
 		   "[amqp://shop]\naddress = 127.0.0.1:%d\nuser = guest\n"
-		   "password_file = %s\ntopics = %s\n",
+		   "password_file = %s\nbound_queues = orders\ntopics = %s\n",
 		   w->rabbit.port, w->password, topics);
 	return w->section;
 }
@@ -268,6 +268,91 @@ static void test_what_is_not_there_is_waited_for(void **state)
 	assert_int_equal(queue(w, "bills"), 3);
 }
 
+static void declare(struct world *w, const char *name, bool durable,
+		    bool exclusive, bool auto_delete, const char *type)
+{
+	amqp_table_entry_t entry = { text("x-queue-type"),
+				     { .kind = AMQP_FIELD_KIND_UTF8,
+				       .value.bytes = text(type) } };
+
+	assert_non_null(amqp_queue_declare(w->client, 1, text(name), 0, durable,
+					   exclusive, auto_delete,
+					   (amqp_table_t){ 1, &entry }));
+}
+
+/* Sends to a new section's only topic. Expects `problem` as its error, or the commit for NULL. */
+static void send_through(struct world *w, const char *topic, const char *more,
+			 const char *problem, char xid[TREATY_XID_MAX + 1])
+{
+	char to[80];
+
+	live_print(w->section, sizeof w->section,
+		   "[amqp://shop]\naddress = 127.0.0.1:%d\ntopics = %s\n%s\n",
+		   w->rabbit.port, topic, more);
+	relay_world_reload(&w->relay, w->section, "was read again");
+	live_print(to, sizeof to, "amqp://shop/%s", topic);
+	relay_world_send(&w->relay, to, xid);
+	if (!problem) {
+		assert_int_equal(live_settled(w->relay.t, xid),
+				 TREATY_STATUS_COMMITTED);
+		return;
+	}
+	assert_true(relay_world_tells(&w->relay, xid, problem));
+	assert_true(relay_world_tells(&w->relay, xid, "weak_durability = yes"));
+	assert_true(relay_world_check_says(&w->relay, w->section, problem));
+}
+
+static void test_events_are_held_until_their_queue_is_durable(void **state)
+{
+	static const char *const names[] = { "transient", "exclusive",
+					     "auto-delete" };
+	char held[TREATY_XID_MAX + 1], xid[TREATY_XID_MAX + 1];
+	struct world *w = *state;
+
+	for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+		const amqp_queue_delete_ok_t *deleted;
+
+		declare(w, names[i], i > 0, i == 1, i == 2, "classic");
+		send_through(w, names[i], "", "declare it only durable", held);
+		deleted = amqp_queue_delete(w->client, 1, text(names[i]), 0, 0);
+		REQUIRE(deleted);
+		assert_int_equal(deleted->message_count, 0);
+		assert_true(relay_world_tells(&w->relay, held,
+					      "there is no queue"));
+		/* This type would be refused if the relay had created the queue. */
+		declare(w, names[i], true, false, false,
+			i ? "quorum" : "stream");
+		assert_int_equal(live_settled(w->relay.t, held),
+				 TREATY_STATUS_COMMITTED);
+	}
+	declare(w, "views", false, false, false, "classic");
+	send_through(w, "views", "weak_durability = yes", NULL, xid);
+}
+
+static void test_events_are_held_while_durability_is_unknown(void **state)
+{
+	char held[3][TREATY_XID_MAX + 1], xid[TREATY_XID_MAX + 1], more[300];
+	struct world *w = *state;
+
+	bind_queue(w, "audit", "all", "ledger");
+	declare(w, "screen", false, false, false, "classic");
+	send_through(w, "audit/all", "", "list them in bound_queues", held[0]);
+	send_through(w, "audit/all", "bound_queues = ledger screen",
+		     "is transient", held[1]);
+	rabbit_add_publisher(&w->rabbit, "publisher", "guest");
+	live_print(
+		more, sizeof more,
+		"bound_queues = ledger\nuser = publisher\npassword_file = %s",
+		w->password);
+	send_through(w, "audit/all", more, "the configure right", held[2]);
+	assert_int_equal(queue(w, "ledger"), 0);
+	send_through(w, "audit/all", "bound_queues = ledger", NULL, xid);
+	for (size_t i = 0; i < ARRAY_LEN(held); i++)
+		assert_int_equal(live_settled(w->relay.t, held[i]),
+				 TREATY_STATUS_COMMITTED);
+	assert_int_equal(queue(w, "ledger"), 4);
+}
+
 static void test_a_wrong_password_is_told_and_can_be_mended(void **state)
 {
 	char xid[TREATY_XID_MAX + 1];
@@ -375,7 +460,7 @@ static void test_tls_needs_the_certificate_of_that_name(void **state)
 {
 	static const char fmt[] = "[amqp://shop]\naddress = %s:%d\n"
 				  "topics = sales/new.eu\ntimeout = 3s\n"
-				  "tls.ca_file = %s\n";
+				  "bound_queues = orders\ntls.ca_file = %s\n";
 	char xid[TREATY_XID_MAX + 1];
 	struct world *w = *state;
 
@@ -446,7 +531,7 @@ static void test_check_config_asks_the_broker(void **state)
 	assert_true(relay_world_check_says(
 		&w->relay, section(w, "sales/new.eu orders"), "is good"));
 	assert_true(relay_world_check_says(
-		&w->relay, section(w, "orders mails"), "no queue 'mails'"));
+		&w->relay, section(w, "orders mails"), "no queue \"mails\""));
 	assert_true(relay_world_check_says(&w->relay, section(w, "mails/sent"),
 					   "no exchange 'mails'"));
 	assert_true(relay_world_check_says(&w->relay,
@@ -467,6 +552,10 @@ int main(void)
 		cmocka_unit_test(
 			test_an_exchange_that_takes_nothing_makes_a_dead_letter),
 		cmocka_unit_test(test_bytes_and_properties_arrive),
+		cmocka_unit_test(
+			test_events_are_held_until_their_queue_is_durable),
+		cmocka_unit_test(
+			test_events_are_held_while_durability_is_unknown),
 		cmocka_unit_test(test_check_config_asks_the_broker),
 		cmocka_unit_test(test_a_frozen_broker_gets_it_when_it_thaws),
 		cmocka_unit_test(test_a_full_disk_is_waited_for),

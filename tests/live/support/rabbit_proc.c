@@ -165,6 +165,19 @@ void rabbit_disk(const struct rabbit *r, const char *free)
 	REQUIRE(run_rabbitmqctl(r, arguments) == 0);
 }
 
+void rabbit_add_publisher(const struct rabbit *r, const char *user,
+			  const char *password)
+{
+	char arguments[300];
+
+	live_print(arguments, sizeof arguments, "add_user %s %s >/dev/null",
+		   user, password);
+	REQUIRE(run_rabbitmqctl(r, arguments) == 0);
+	live_print(arguments, sizeof arguments,
+		   "set_permissions %s '^$' '.*' '^$' >/dev/null", user);
+	REQUIRE(run_rabbitmqctl(r, arguments) == 0);
+}
+
 void rabbit_sync_definitions(const struct rabbit *r)
 {
 	REQUIRE(run_rabbitmqctl(

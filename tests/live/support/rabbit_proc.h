@@ -30,6 +30,9 @@ void rabbit_sync_definitions(const struct rabbit *r);
 
 /* What its disk must have free; else it takes no messages. */
 void rabbit_disk(const struct rabbit *r, const char *free);
+/* A user with only the write right. */
+void rabbit_add_publisher(const struct rabbit *r, const char *user,
+			  const char *password);
 
 /* To stderr, for a test that is about to fail. */
 void rabbit_print_bindings(const struct rabbit *r);

@@ -20,7 +20,8 @@ static int up(void **state)
 	fake_rabbit_start(&r->rabbit);
 	(void)snprintf(section, sizeof section,
 		       "[amqp://shop]\naddress = 127.0.0.1:%d\n"
-		       "topics = bills sales/eu/new logs/\ntimeout = 6s\n",
+		       "topics = bills sales/eu/new logs/\ntimeout = 6s\n"
+		       "weak_durability = yes\n",
 		       r->rabbit.port);
 	rig_start(&r->relay, section, 3);
 	*state = r;

@@ -1,12 +1,14 @@
 #!/usr/bin/env python3
 """What treaty-proxy costs while it passes statements through.
 
-usage: proxy.py BUILD [--seconds N] [--connections N] [--only KIND] [cpu] [connections]
+usage: proxy.py BUILD [--seconds N] [--connections N] [--only KIND] [--baseline BUILD]… [cpu] [connections] [outside]
 
 cpu          CPU time per statement of the proxy and of PgBouncer in session mode, under
              pgbench with one client. They take turns; the median of five rounds counts.
 connections  opens that many connections on each protocol, uses each one, and reports the
              proxy's memory per idle connection. Fails if one does not work, or at 100 kB.
+outside      CPU time of the proxy, the server and treatyd for an UPDATE by key without an xid, with
+             the parser and --strict=no. It is compared with the first baseline's proxy, in turns.
 """
 
 import argparse
@@ -20,15 +22,18 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable
+from pathlib import Path
 from urllib.parse import urlsplit
 
 SOURCE = os.path.abspath(os.path.join(os.path.dirname(__file__), "../.."))
 sys.dont_write_bytecode = True
+os.environ["SERVERS_TLS"] = "no"  # as in measure.py
 sys.path.insert(0, SOURCE + "/tests/live/script")
 from fixture import check, free_port, until  # noqa: E402
 from proxy_world import KINDS, Proxy, ProxyWorld, with_port  # noqa: E402
 
 ROUNDS = 5
+UPDATES = 500
 STATEMENTS = {
     "SELECT by key": "SELECT * FROM item WHERE id = 7",
     "UPDATE by key": "UPDATE item SET n = n + 1 WHERE id = 7",
@@ -130,6 +135,43 @@ def connect_mysql(dsn: str) -> Callable[[str], None]:
     return run
 
 
+def tree_cpu_seconds(pid: int) -> float:
+    """Of a process and its living children."""
+    children = Path(f"/proc/{pid}/task/{pid}/children").read_text("ascii").split()
+    return cpu_seconds(pid) + sum(cpu_seconds(int(child)) for child in children)
+
+
+def measure_outside(w: ProxyWorld, builds: list[str]) -> None:
+    print(f"| CPU per UPDATE, µs (ratio) | {' | '.join(builds)} |\n|---|{'---|' * len(builds)}")
+    for kind in w.kinds:
+        is_mysql, rows = kind == "mysql", ", ".join(f"({n}, 0, 'user {n}')" for n in range(UPDATES))
+        w.sql(w.dsn[kind], "CREATE TABLE login (id int PRIMARY KEY, n int, name varchar(40) UNIQUE)")
+        w.sql(w.dsn[kind], f"INSERT INTO login VALUES {rows}")
+        pid_file = "@@pid_file" if is_mysql else "current_setting('data_directory') || '/postmaster.pid'"
+        server = int(Path(w.sql(w.dsn[kind], f"SELECT {pid_file}")).read_text("ascii").split()[0])
+        sides = []
+        for build in builds:
+            w.proxy_program = f"{build}/bin/treaty-proxy"
+            proxy = w.proxy("--strict=no", databases=[w.dsn[kind]])
+            sides.append((proxy, (connect_mysql if is_mysql else connect_postgresql)(proxy.dsn[kind])))
+
+        def cost(proxy: Proxy, run: Callable[[str], None], server: int = server) -> float:
+            pids = proxy.process.pid, server, w.tc.process.pid
+            before = sum(map(tree_cpu_seconds, pids))
+            for n in range(UPDATES):
+                run(f"UPDATE login SET n = n + 1 WHERE id = {n}")
+            return (sum(map(tree_cpu_seconds, pids)) - before) * 1e6 / UPDATES
+
+        rounds = [[cost(*side) for side in sides] for _ in range(1 + 3 * ROUNDS)][1:]
+        cells = (
+            f"{statistics.median(r[i] for r in rounds):.0f} ({statistics.median(r[i] / r[0] for r in rounds):.2f})"
+            for i in range(len(sides))
+        )
+        print(f"| {kind} | {' | '.join(cells)} |", flush=True)
+        for proxy, _ in sides:
+            proxy.stop()
+
+
 def idle_kb(proxy: Proxy) -> int:
     time.sleep(4)  # the proxy releases the memory of sessions that stay idle
     return proxy.resident_kb()
@@ -177,6 +219,7 @@ def main() -> None:
     parser.add_argument("--seconds", type=int, default=3)
     parser.add_argument("--connections", type=int, default=1000)
     parser.add_argument("--only", choices=KINDS)
+    parser.add_argument("--baseline", action="append", default=[])
     args = parser.parse_intermixed_args()
     w = ProxyWorld(
         SOURCE,
@@ -187,6 +230,8 @@ def main() -> None:
         measure_cpu(w, args.seconds)
     if "connections" in args.parts:
         measure_connections(w, args.connections)
+    if "outside" in args.parts:
+        measure_outside(w, [*args.baseline, args.build])
 
 
 main()

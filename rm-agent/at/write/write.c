@@ -9,6 +9,7 @@
 #include "rm-agent/at/image/limit.h"
 #include "rm-agent/at/image/returning.h"
 #include "rm-agent/at/image/unproven.h"
+#include "rm-agent/at/image/value_key.h"
 #include "rm-agent/at/image/values.h"
 #include "rm-agent/at/session/home.h"
 #include "rm-agent/at/write/changed.h"
@@ -251,6 +252,7 @@ struct write_checks {
 	struct keyless keyless;
 	struct bytes doubtful_key; /* see judge_key_assigns() */
 	bool saved;                /* it runs behind the savepoint */
+	bool keeps_lock_keys;      /* see keeps_lock_keys() */
 };
 
 #define SAVEPOINT "treaty_checked"
@@ -314,6 +316,37 @@ static bool wants_rows(const struct work *w, const struct selection *s)
 	       !w->st->tail.len && returning_is_possible(w);
 }
 
+static bool may_change(const struct work *w, size_t column)
+{
+	const struct column *c = &w->target->table->columns[column];
+
+	return c->generated || w->target->cat.columns[column].set_by_update ||
+	       work_assigns(w, w->st->assigns, w->st->n_assigns, c->name);
+}
+
+/* A write without an xid needs its images only for their lock keys. Whether its after image, which
+ * costs MySQL a query, would have none that the before image lacks. */
+static bool keeps_lock_keys(const struct work *w, const struct selection *s)
+{
+	struct target *t = w->target;
+
+	/* Triggers that this user cannot see count against an INSERT. */
+	if (w->tx != w->at->outside || w->at->dialect != DIALECT_MYSQL ||
+	    w->st->kind != SQL_UPDATE || !s->row_only || t->cat.keyless ||
+	    t->cat.triggers || t->cat.on_insert != CATALOG_OK ||
+	    t->cat.on_update != CATALOG_OK || t->cat.n_derived > 0 ||
+	    value_keys_load(t) != OK)
+		return false;
+	for (size_t k = 0; k < t->table->n_key; k++)
+		if (may_change(w, t->table->key[k]))
+			return false;
+	for (size_t v = 0; v < t->n_values; v++)
+		for (size_t k = 0; k < t->values[v].n_all; k++)
+			if (may_change(w, t->values[v].parts[k].column))
+				return false;
+	return true;
+}
+
 /* For one row on MariaDB and MySQL, the read that follows comes in the same round trip. */
 static int run_and_read(struct work *w, struct bytes text)
 {
@@ -347,6 +380,9 @@ static int run_selected(struct work *w, struct write_checks *checks)
 	if (rc != OK)
 		return rc;
 	w->behind.ran = false;
+	checks->keeps_lock_keys = keeps_lock_keys(w, &checks->selection);
+	if (checks->keeps_lock_keys && w->before.n_rows > 0)
+		return work_run(w, text, false);
 	if (!wants_rows(w, &checks->selection))
 		return run_and_read(w, text);
 	checks->returned =
@@ -521,6 +557,11 @@ static int record_update(struct work *w, const struct write_checks *checks)
 {
 	int rc = OK;
 
+	/* The image's rows are locked, so with this count the statement has met no others. */
+	if (checks->keeps_lock_keys && w->done.matched == w->before.n_rows) {
+		w->after = w->before;
+		return work_record(w, ITEM_UPDATE);
+	}
 	if (checks->returned != &w->after)
 		rc = read_after(w);
 	if (rc == OK && checks->doubtful_key.len &&

@@ -10,6 +10,7 @@ import sys
 import time
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor, wait
+from functools import partial
 from itertools import cycle, product
 from typing import NamedTuple
 from unittest.mock import patch
@@ -185,6 +186,19 @@ def a_write_or_a_locking_read_ends_as_in_one_database(site: Site) -> None:
                 check_equal(what, got.sqlstate, None if sql.startswith("SELECT") else CONFLICT)
                 got = work() if got.sqlstate else got
             check_equal(what, (got, site.dump()), wanted)
+
+
+def an_update_waits_for_a_freed_unique_value(site: Site) -> None:
+    site.direct.run(
+        "CREATE TABLE seat (id int PRIMARY KEY, code int UNIQUE, n int, twice int GENERATED ALWAYS AS (2 * n) STORED UNIQUE)"
+    )
+    for (mode, session), column in product(site.sessions(), ("code", "n")):
+        site.direct.run("DELETE FROM seat", "INSERT INTO seat (id, code, n) VALUES (1, 1, 1), (2, 2, 2)")
+        xid = site.hold("DELETE FROM seat WHERE id = 1")
+        answer = start_waiting(partial(session.send, f"UPDATE seat SET {column} = 1 WHERE id = 2"), f"{mode}, {column}")
+        w.finish(xid, "rollback")
+        check(f"{mode}, {column}: the value is taken again", answer.result().sqlstate in ("23000", "23505", CONFLICT))
+        check_equal("the seats", site.direct.send("SELECT code + n FROM seat ORDER BY id").values, ["2", "4"])
 
 
 def a_save_of_an_undone_value_is_a_conflict(site: Site) -> None:
@@ -468,6 +482,7 @@ strict, lax = (w.proxy("--lock-wait=60s", "--retry-for=60s", f"--strict={value}"
 sites = [Site(kind) for kind in w.kinds]
 CASES = [
     a_write_or_a_locking_read_ends_as_in_one_database,
+    an_update_waits_for_a_freed_unique_value,
     a_save_of_an_undone_value_is_a_conflict,
     a_write_notices_the_rollback_of_a_second_holder,
     a_first_statement_outwaits_a_slow_holder_and_does_not_block_it,

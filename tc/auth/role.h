@@ -13,7 +13,7 @@
  *    of them may; it never has its maker's role.
  *  - ACTION_SERVE is what programs do with their own transactions. Who
  *    operates may do it too: who can force a commit gains nothing by it.
- *    The core decides whose transaction it is (tc/core/parts/owner.h).
+ *    The core decides whose transaction it is (tc/core/core_request.h).
  *
  * Pure.
  */

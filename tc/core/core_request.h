@@ -5,6 +5,16 @@
  * What the coordinator may be asked (EV_REQUEST), and what it answers
  * (FX_REPLY).
  *
+ * Owners
+ * ------
+ *  - The owner is the name under which the work was begun: a token's label, a user's name, or
+ *    an agent's application. They share one namespace, so a service's token and key act as one.
+ *  - Work that 0.9.0 has stored has no owner, and every caller reaches it.
+ *  - Any caller may take part: join, register, report, read the status, and repeat a decision.
+ *    request_gtx() and request_is_excluded() refuse the rest.
+ *  - The owner is in the transaction's row and in the archive's summary. A tombstone and a
+ *    key row have its hash.
+ *
  * Locks
  * -----
  *  - All lock keys of a branch or none. A conflicting request waits first-come
@@ -147,9 +157,9 @@
  */
 
 #include "base/command.h"
+#include "base/hash.h"
 #include "base/status.h"
 #include "tc/core/parts/names.h"
-#include "tc/core/parts/owner.h"
 
 enum request_type {
 	RQ_BEGIN,
@@ -188,6 +198,28 @@ enum request_type {
 	RQ_VICTIM,
 	RQ_TYPES, /* how many */
 };
+
+/* How far a caller reaches beyond its own work; see "Owners". */
+enum reach {
+	REACH_ALL, /* an operator, a back office, or treatyd itself */
+	REACH_XID, /* any work by its xid, but only its own by business key */
+	REACH_OWN,
+};
+
+/* 0: no owner. It is stored, so it does not depend on the core's seed. */
+static inline uint64_t owner_hash(struct bytes name)
+{
+	return name.len > 0 ? hash_bytes(UINT64_C(0x6f776e6572), name) | 1 : 0;
+}
+
+static inline bool owner_excludes(uint64_t owner, struct bytes caller,
+				  enum reach reach)
+{
+	return reach == REACH_OWN && owner != 0 && owner != owner_hash(caller);
+}
+
+#define OWNER_REMEDY                                                           \
+	"use the token label or key application that began it, or a token or key with the grant backoffice"
 
 #define QUEUE_RESOURCE "queue"
 
@@ -319,7 +351,7 @@ struct request {
 	 * of a plain transaction has the same in .business_key. */
 	struct bytes request_key;
 	/* The token's label or the user's name; empty: the peer's application. It
-	 * owns what the request begins (parts/owner.h).
+	 * owns what the request begins ("Owners").
 	 * SAGA_SHOW with a .business_key, and a machine's .name or none, in place
 	 * of the xid answers with the xid of that run, if it is within .reach.
 	 * SAGA_MOVE: an answer whose xid was found by the key alone has that
@@ -406,7 +438,7 @@ static inline bool request_begins(const struct request *rq)
  *   E_DEADLOCK    locks: waiting would close a cycle; holder as above
  *   E_TIMEOUT     locks: waited as long as asked; holder as above
  *   E_LIMIT       a limit of the configuration; .text names it. See .is_fixed_limit
- *   E_DENIED      the work, or the key, is another owner's (parts/owner.h)
+ *   E_DENIED      the work, or the key, is another owner's ("Owners")
  *   E_INVALID     .text says what is wrong with the request
  *   E_CLOSED      ask again: the store failed or did not answer a lookup, or the
  *                 coordinator is stopping or on hold

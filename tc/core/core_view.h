@@ -34,7 +34,7 @@ struct gtx_view {
 	enum gtx_status status;
 	struct bytes name;
 	struct bytes application;
-	struct bytes owner; /* parts/owner.h; may be empty */
+	struct bytes owner; /* core_request.h; may be empty */
 	uint64_t began_wall_ms;
 	uint64_t age_ms;
 	uint64_t decided_ms; /* for so long; 0: it is not */

@@ -133,7 +133,7 @@ struct gtx {
 	enum gtx_kind kind;
 	struct bytes name;         /* behind it */
 	struct bytes application;  /* behind it */
-	struct bytes owner;        /* behind it; parts/owner.h */
+	struct bytes owner;        /* behind it; core_request.h */
 	struct bytes label;        /* behind it; request.label */
 	const struct trace *trace; /* behind it; or it names none */
 	uint64_t timeout_ms;

@@ -36,7 +36,7 @@ int request_deny(struct core *c, const struct request *rq, int err,
 	return answer_give(c, &a, 0);
 }
 
-/* ---- owners (parts/owner.h) ---- */
+/* ---- owners (core_request.h) ---- */
 
 struct bytes request_caller(const struct core *c, const struct request *rq)
 {

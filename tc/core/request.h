@@ -27,7 +27,7 @@ MUST_CHECK int request_refuse_full(struct core *c, const struct request *rq,
 /* Keep it until there are numbers. */
 MUST_CHECK int request_park(struct core *c, const struct request *rq);
 
-/* The name under which the request acts (parts/owner.h); empty for treatyd's own. */
+/* The name under which the request acts (core_request.h); empty for treatyd's own. */
 struct bytes request_caller(const struct core *c, const struct request *rq);
 /* Whether the work with this number, active or completed, is beyond the request's reach. */
 bool request_is_excluded(struct core *c, const struct request *rq,

@@ -14,7 +14,7 @@
  *    nothing was done, and they may be begun again.
  *  - It is as durable as what it began: BEGIN has no row, the first branch does.
  *  - With another content (request.content) it is refused: E_CONFLICT.
- *  - So is a key of another owner's work (parts/owner.h): E_DENIED.
+ *  - So is a key of another owner's work (core_request.h): E_DENIED.
  *  - They stand among the business keys of sagas (saga_key.h). A byte that no
  *    UTF-8 text has, in front of the name, tells them apart.
  *

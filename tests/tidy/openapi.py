@@ -32,6 +32,7 @@ TABLES = {
     ("http/route/user.c", "new_members"): ["NewUser"],
     ("http/route/user.c", "change_members"): ["UserChange"],
     ("http/route/token.c", "members"): ["NewToken"],
+    ("http/route/token.c", "set_members"): ["TokenChange"],
     ("http/route/group.c", "members"): ["GroupMove"],
     ("http/route/hold.c", "members"): ["HoldRelease"],
     ("http/route/tx.c", "begin_members"): ["Begin"],

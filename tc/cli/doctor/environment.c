@@ -73,13 +73,15 @@ static void check_token(struct doctor *d)
 		status = FOUND_OK;
 		what = "treatyd accepts the service's token";
 	}
-	answer_free(&a);
 	doctor_add(d, DOCTOR_TOKEN, status, "%s", what);
 	if (status == FOUND_PROBLEM || status == FOUND_WARNING)
 		doctor_fix(
 			d,
 			"run this as treatyd's admin, and give the service the file in TREATY_TOKEN_FILE",
 			"treaty token create \"$SERVICE\" --scope service --out service.token");
+	if (json_flag(a.json, "inherited_grant"))
+		doctor_add_own_grant(d);
+	answer_free(&a);
 }
 
 void doctor_check_environment(struct doctor *d)

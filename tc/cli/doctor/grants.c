@@ -5,6 +5,17 @@
 #define REACHES_ALL                                                            \
 	"reads and steers the work of every service, as it did under 0.9.0"
 
+#define FIX_GRANT                                                              \
+	"once every node is upgraded, run this as treatyd's admin; if the service answers or decides the work of others, use the scope backoffice in place of service"
+
+void doctor_add_own_grant(struct doctor *d)
+{
+	doctor_add(d, DOCTOR_INHERITED_GRANT, FOUND_PROBLEM,
+		   "the service's token " REACHES_ALL);
+	doctor_fix(d, FIX_GRANT,
+		   "treaty token set \"$TOKEN_ID\" --scope service");
+}
+
 static size_t report_tokens(struct doctor *d, const cJSON *tokens)
 {
 	const cJSON *token;
@@ -29,8 +40,7 @@ static size_t report_tokens(struct doctor *d, const cJSON *tokens)
 			   "the token %s " REACHES_ALL,
 			   doctor_shell_word(d, json_string(token, "label")));
 		doctor_fix(
-			d,
-			"once every node is upgraded, run this; if the service answers or decides the work of others, use the scope backoffice in place of service",
+			d, FIX_GRANT,
 			doctor_format(
 				d, "treaty token set %s --scope %s",
 				doctor_shell_word(d, json_string(token, "id")),

@@ -72,6 +72,8 @@ static int put_gtx(struct dump *x, const struct row *row)
 	if (rc != OK)
 		return rc;
 	json_text(&x->j, "application", r.application);
+	if (r.owner.len > 0)
+		json_text(&x->j, "owner", r.owner);
 	json_number(&x->j, "kind", (uint64_t)r.kind);
 	json_number(&x->j, "began_ms", r.began_wall_ms);
 	put_ms(x, "decided_ms", r.decided_wall_ms);

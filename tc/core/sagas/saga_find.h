@@ -4,7 +4,7 @@
 /*
  * Finds runs by their business key; core_view.h has the functions for the doors.
  *
- * A search finds the runs of one owner (parts/owner.h), or all. A run that an agent started
+ * A search finds the runs of one owner (core_request.h), or all. A run that an agent started
  * under 0.9.0 counts for its application. Its tombstone keeps a hash of that name
  * among the hashes of its answers, so that an answer by key can be repeated after the run has ended.
  */

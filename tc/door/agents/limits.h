@@ -10,7 +10,7 @@
  *    subscribes, checks or locks must be allowed by one of them. A topic that
  *    it sends to is the resource "topic:NAME". It brings no state machines,
  *    since these call what they like; it may start those that are there.
- *  - The core keeps every key to its owner's work (tc/core/parts/owner.h). The
+ *  - The core keeps every key to its owner's work (tc/core/core_request.h). The
  *    next rule goes by the application instead, so it also covers work without an owner.
  *  - With own_only: it ends and looks into only what its application began
  *    (COMMIT, ROLLBACK, SAGA_MOVE, SAGA_SHOW; of SAGA_START the core sees to

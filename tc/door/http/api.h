@@ -80,7 +80,7 @@ struct http_call {
 	 * twice, or two such headers compete: a proxy could read it in another way. */
 	bool ambiguous;
 	bool type_before_length; /* the order of those two headers */
-	bool secure; /* it came by TLS, here or at our proxy */
+	bool secure;             /* it came by TLS, here or at our proxy */
 
 	/* The api's own, from http_admit() on. */
 	struct target parsed;

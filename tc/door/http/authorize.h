@@ -31,7 +31,7 @@ struct bytes http_actor(const struct http_call *call);
  * service's token and for the local token, which programs on this machine use. */
 struct bytes http_person(const struct http_call *call);
 
-/* Whose work the actor may steer (tc/core/parts/owner.h). */
+/* Whose work the actor may steer (tc/core/core_request.h). */
 enum reach http_reach(const struct http_call *call);
 /* Whose work it may read. */
 enum reach http_read_reach(const struct http_call *call);

@@ -209,7 +209,7 @@ def decisions_of_people_are_audited(ann: dict[str, str]) -> None:
     xid = w.begin("pay")
     w.decide(xid, "commit")
     same("a service is not audited", w.api("audit?xid=" + xid)["audit"], [])
-    for scope, actors in ("operate", ["token operate"]), ("admin", ["token admin"]), ("service", []):
+    for scope, actors in ("operate", ["token operate"]), ("admin", ["token admin"]), ("backoffice", []):
         token = w.api("tokens", {"label": scope, "scopes": [scope]})["token"]
         for action in "commit", "rollback":
             xid = w.begin("pay")

@@ -51,6 +51,7 @@ RACES = {("message", "wrong_state"), ("message", "transaction_not_found"),
          ("addUser", "limit_reached"), ("createToken", "limit_reached"),
          ("moveGroup", "wrong_state"), ("createJob", "limit_reached"),
          ("startJob", "limit_reached"), ("startJob", "wrong_state"),
+         ("createToken", "wrong_state"), ("setToken", "wrong_state"),
          ("queue", "limit_reached"), ("queue", "deadlock")}
 # What only a group of coordinators does: live/group has it.
 GROUPS = {"group", "moveGroup"}
@@ -704,7 +705,7 @@ def topics():
 def keys():
     """Their secrets are told once; two are enough."""
     names = {"application": "a/b%"}
-    made = [call("createKey", examples("createKey")[how], 201, **names).json
+    made = [call("createKey", dict(examples("createKey")[how], refuse_unsigned=True), 201, **names).json
             for how in ("all", "limited")]
     call("createKey", {}, "wrong_state", **names)
     told = call("listKeys", expect=200, **names)
@@ -721,7 +722,7 @@ def keys():
     call("revokeKey", expect="wrong_state", **last)
     call("revokeKey", expect="bad_query", query="?allow_unsigned=x", **last)
     call("revokeKey", expect=200, query="?allow_unsigned=1", **last)
-    call("createKey", {}, 201, **names)
+    call("createKey", {"refuse_unsigned": True}, 201, **names)
     call("createKey", {}, "bad_request", application="x" * 300)
     call("createKey", {"resources": ["a*b"]}, "bad_json", application="x")
 

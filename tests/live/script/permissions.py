@@ -391,8 +391,8 @@ def record(w):
 
 
 def credentials_of_0_9_0_keep_their_grant_until_it_is_removed(w):
-    def findings():
-        report = json.loads(w.treaty("doctor", "--json").stdout)
+    def findings(**environment):
+        report = json.loads(w.treaty("doctor", "--json", **environment).stdout)
         return [f for f in report["findings"] if f["code"] == "inherited_grant"]
 
     w.stop()
@@ -419,6 +419,7 @@ def credentials_of_0_9_0_keep_their_grant_until_it_is_removed(w):
     desk.expect(200, f"sagas/{shop.begin('sagas')[0]}/complete", APPROVE)
     check_equal("the list of tokens", w.good("token", "list").count("(inherited grant)"), 2)
     check_equal("the doctor's findings", [f["status"] for f in findings()], ["problem"] * 3)
+    check_equal("with only the service's token", findings(TREATY_TOKEN=desk.token)[0]["status"], "problem")
 
     for finding in findings():
         if finding["command"].startswith("treaty token set"):

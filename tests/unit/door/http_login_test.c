@@ -613,7 +613,7 @@ static void test_a_token_is_told_once_works_and_is_revoked(void **state)
 	x.call.authorization = bytes_of(bearer);
 	assert_int_equal(run(), 200);
 	EXPECT_SAYS("\"kind\":\"token\",\"name\":\"ci\",\"scopes\":[\"read\"],"
-		    "\"may\":[\"read\",\"status\"]");
+		    "\"may\":[\"read\",\"status\",\"metrics\"]");
 	end();
 	EXPECT(200, "\"used_at\":\"1970-01-11T00:00:00.000Z\"", "GET",
 	       "/api/v1/tokens", NULL);

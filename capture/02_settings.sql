@@ -64,11 +64,25 @@ CREATE OR REPLACE FUNCTION treaty_at.caller() RETURNS name LANGUAGE sql STABLE A
   SELECT coalesce(nullif(pg_catalog.current_setting('role'), 'none')::name, session_user)
 $$;
 
+-- Whether a role's privilege on the images counts for all of them. Under row-level security it does only
+-- by a grant, and not through pg_read_all_data or pg_write_all_data; see treaty_at.protect_images().
+CREATE OR REPLACE FUNCTION treaty_at.is_granted(role name, privilege text) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN (
+    SELECT NOT relrowsecurity OR pg_catalog.pg_has_role(role, relowner, 'USAGE') OR EXISTS (
+      SELECT FROM pg_catalog.aclexplode(relacl) WHERE privilege_type = privilege
+        AND CASE WHEN grantee = 0 THEN true ELSE pg_catalog.pg_has_role(role, grantee, 'USAGE') END)
+    FROM pg_catalog.pg_class WHERE oid = 'treaty_at.change'::pg_catalog.regclass);
+END $$;
+
 CREATE OR REPLACE FUNCTION treaty_at.may_run_phase_two() RETURNS boolean LANGUAGE sql STABLE AS $$
   SELECT pg_catalog.has_table_privilege(treaty_at.caller(), 'treaty_at.change'::pg_catalog.regclass,
                                         'SELECT')
      AND pg_catalog.has_table_privilege(treaty_at.caller(), 'treaty_at.change'::pg_catalog.regclass,
                                         'DELETE')
+     AND (NOT pg_catalog.pg_has_role(treaty_at.caller(), 'pg_write_all_data', 'USAGE')
+          OR treaty_at.is_granted(treaty_at.caller(), 'DELETE'))
 $$;
 
 -- Whether the admin can read all rows of a table, without running the application's policies.

@@ -128,6 +128,8 @@ END $$;
 CREATE OR REPLACE FUNCTION treaty_at.may_see_keys(rel regclass) RETURNS boolean
 LANGUAGE sql STABLE AS $$
   SELECT has_table_privilege(treaty_at.caller(), 'treaty_at.change'::regclass, 'SELECT')
+         AND (NOT pg_has_role(treaty_at.caller(), 'pg_read_all_data', 'USAGE')
+              OR treaty_at.is_granted(treaty_at.caller(), 'SELECT'))
       OR treaty_at.may_read(coalesce(pg_partition_root(rel), rel))
 $$;
 

@@ -134,6 +134,9 @@ DECLARE
   tables regclass[];
   rel regclass;
 BEGIN
+  IF TG_TAG IN ('CREATE PUBLICATION', 'ALTER PUBLICATION') THEN
+    PERFORM treaty_at.refuse_publications();
+  END IF;
   IF current_setting('treaty.internal', true) = 'true'
      OR NOT EXISTS (SELECT FROM pg_event_trigger_ddl_commands()
                     WHERE schema_name IS DISTINCT FROM 'pg_temp') THEN
@@ -161,11 +164,9 @@ BEGIN
     RAISE WARNING 'capture cannot cover %, so global transactions cannot write it;'
       ' "treaty at check" says what to do', rel;
   END LOOP;
-  IF TG_TAG = 'CREATE PUBLICATION' AND EXISTS (
-       SELECT FROM pg_event_trigger_ddl_commands() c JOIN pg_publication p ON p.oid = c.objid
-       WHERE p.puballtables) THEN
-    RAISE WARNING 'a publication FOR ALL TABLES includes the undo images in treaty_at;'
-      ' publish the application''s tables or schemas instead';
+  IF EXISTS (SELECT FROM pg_class WHERE oid = ANY (tables) AND relrowsecurity)
+     AND NOT (SELECT relrowsecurity FROM pg_class WHERE oid = 'treaty_at.change'::regclass) THEN
+    PERFORM treaty_at.protect_images();
   END IF;
 END $$;
 

@@ -245,7 +245,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET j
   SELECT false, format('the publication %I sends the undo images in treaty_at to its subscribers,'
                        ' which stop unless they have capture with every table excluded', pubname),
          'publish the application''s tables or schemas instead of ALL TABLES'
-  FROM pg_publication WHERE puballtables
+  FROM treaty_at.publications_of_images() pubname
   UNION ALL
   SELECT false, format('the foreign key %I links %s and %s, of which one is excluded,'
                        ' so a write there can make a rollback hang',

@@ -76,6 +76,14 @@ BEGIN
   LOOP
     EXECUTE format('ALTER %s OWNER TO %s', object, admin);
   END LOOP;
+  -- The CLI or an agent creates this table later, under default privileges. It is for the readers of the images.
+  FOR object IN
+    SELECT treaty_at.grantees(relacl, relowner) FROM pg_class
+    WHERE oid = to_regclass('treaty_at.undo_log_identity') AND relowner = admin
+    EXCEPT SELECT treaty_at.grantees(relacl, relowner) FROM pg_class WHERE oid = 'treaty_at.change'::regclass
+  LOOP
+    EXECUTE 'REVOKE ALL ON treaty_at.undo_log_identity FROM ' || object;
+  END LOOP;
   PERFORM treaty_at.set_internal(was_internal);
 END $$;
 
@@ -163,12 +171,13 @@ BEGIN
       EXECUTE format('REVOKE ALL ON %s FROM %s', item.object, item.role);
     END LOOP;
   END IF;
-  -- They may also have opened these tables, which an upgrade adds. Only these functions write them.
+  -- They may also have opened these tables and the sequences, which an upgrade adds. Only these functions
+  -- write them.
   FOR item IN
-    SELECT treaty_at.grantees(relacl, relowner) AS role FROM pg_class
-    WHERE oid IN ('treaty_at.renaming'::regclass, 'treaty_at.floor'::regclass)
+    SELECT oid::regclass AS object, treaty_at.grantees(relacl, relowner) AS role FROM pg_class
+    WHERE relnamespace = 'treaty_at'::regnamespace AND (relkind = 'S' OR relname IN ('renaming', 'floor'))
   LOOP
-    EXECUTE format('REVOKE ALL ON treaty_at.renaming, treaty_at.floor FROM %s', item.role);
+    EXECUTE format('REVOKE ALL ON %s FROM %s', item.object, item.role);
   END LOOP;
   -- A restore can disable this trigger for a while, or leave out all privileges.
   IF NOT EXISTS (SELECT FROM pg_trigger
@@ -224,6 +233,9 @@ BEGIN
     treaty_at.has_old_snapshot, treaty_at.may_match, treaty_at.widened_by, treaty_at.note_read,
     treaty_at.entry_of, treaty_at.compile_text, treaty_at.before_text, treaty_at.after_text,
     treaty_at.epoch, treaty_at.surroundings, treaty_at.compiled_probes_max, treaty_at.arguments_sql,
+    treaty_at.before_statement, treaty_at.explain, treaty_at.parameter_types, treaty_at.prepare_text,
+    treaty_at.explain_prepared, treaty_at.evaluate_arguments, treaty_at.signature_sql, treaty_at.prepared_types,
+    treaty_at.prepare_anew, treaty_at.lift_constants,
     treaty_at.plan_of, treaty_at.plan_with_values, treaty_at.disguise_parameters, treaty_at.only_compares,
     treaty_at.finds_nothing, treaty_at.without_case, treaty_at.names_parent_table,
     treaty_at.find_fitting, treaty_at.await_found, treaty_at.check_read_time, treaty_at.await_whole,
@@ -248,7 +260,7 @@ BEGIN
     treaty_at.state, treaty_at.settings, treaty_at.version, treaty_at.has_agent,
     treaty_at.holders, treaty_at.coverage, treaty_at.problems, treaty_at.agent_problems,
     treaty_at.wide_tables, treaty_at.resource_id, treaty_at.login_setting, treaty_at.old_sessions,
-    treaty_at.missing_detector_grant,
+    treaty_at.missing_detector_grant, treaty_at.is_granted,
     -- What needs a declaration. These only list or refuse it.
     treaty_at.undeclared, treaty_at.refuse_notify, treaty_at.check_notify_for_hook,
     -- These compute a text from their argument.

@@ -44,6 +44,7 @@ BEGIN
     END LOOP;
     PERFORM treaty_at.give_to_admin();
     PERFORM treaty_at.turn_truncation_off();
+    PERFORM treaty_at.protect_images();
   END IF;
   IF NOT wanted THEN
     DROP INDEX IF EXISTS treaty_at.change_key_idx, treaty_at.change_old_key_idx;

@@ -41,14 +41,15 @@ CREATE OR REPLACE FUNCTION treaty_at.plan_of(statement text, arguments text, OUT
                                              OUT types oid[])
 LANGUAGE plpgsql SET jit = off SET client_min_messages = error AS $$
 BEGIN
-  IF EXISTS (SELECT FROM pg_catalog.pg_prepared_statements WHERE name = 'treaty_at_plan') THEN
-    DEALLOCATE treaty_at_plan; -- an error has left it
+  PERFORM treaty_at.prepare_anew('treaty_at_plan', statement);
+  types := treaty_at.prepared_types('treaty_at_plan');
+  IF arguments IS NULL THEN
+    EXECUTE 'EXPLAIN (VERBOSE, FORMAT JSON) EXECUTE treaty_at_plan'
+      || treaty_at.arguments_sql(pg_catalog.array_fill(NULL::text, ARRAY[pg_catalog.cardinality(types)]))
+    INTO plan;
+  ELSE
+    plan := treaty_at.explain_prepared('treaty_at_plan', treaty_at.evaluate_arguments('treaty_at_plan', arguments));
   END IF;
-  EXECUTE 'PREPARE treaty_at_plan ' || statement;
-  SELECT parameter_types INTO types FROM pg_catalog.pg_prepared_statements WHERE name = 'treaty_at_plan';
-  EXECUTE 'EXPLAIN (VERBOSE, FORMAT JSON) EXECUTE treaty_at_plan' || coalesce(arguments,
-    treaty_at.arguments_sql(pg_catalog.array_fill(NULL::text, ARRAY[pg_catalog.cardinality(types)])))
-  INTO plan;
   DEALLOCATE treaty_at_plan;
 END $$;
 
@@ -136,6 +137,28 @@ BEGIN
     SELECT FROM reached JOIN pg_catalog.pg_inherits ON inhparent = rel);
 END $$;
 
+-- Turns a probe's constants into further parameters, and lists them for its EXECUTE. pg_stat_statements stores
+-- the whole text of a prepared statement whose entry it has dropped. An oid, a type's length and an OFFSET stay.
+CREATE OR REPLACE FUNCTION treaty_at.lift_constants(INOUT query text, parameters int, OUT constants text)
+LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE
+  kept CONSTANT text := $re$"[^"]*"|OFFSET 0|\d+::pg_catalog[.]oid|(?:\w+_images|numeric|varying|character|bit|time(?:stamp)?|interval)[(][\d,]+|[\w$]+$re$;
+  token text[];
+  lifted text := '';
+BEGIN
+  FOR token IN SELECT pg_catalog.regexp_matches(query COLLATE "C",
+    $re$(E?(?:'[^']*')+)|(\d+(?:[.]\d+)?)|($re$ || kept || '|.)', 'g')
+  LOOP
+    IF token[3] IS NULL THEN
+      parameters := parameters + 1;
+      constants := pg_catalog.concat_ws(', ', constants, token[1], token[2]);
+    END IF;
+    lifted := lifted || coalesce(token[3], '$' || parameters || CASE WHEN token[2] IS NULL THEN ''
+      WHEN token[2] LIKE '%.%' THEN '::numeric' WHEN token[2]::numeric < 2 ^ 31 THEN '::integer' ELSE '::bigint' END);
+  END LOOP;
+  query := lifted;
+END $$;
+
 -- A text's compiled probe, as a JSON object, or NULL if the client must use the four steps for now.
 -- `declared` has the types that the driver gives the parameters, or 0. A client reads only two members:
 --   types  the oids of the parameters' types
@@ -156,6 +179,7 @@ DECLARE
   names text[];
   tables oid[];
   query text;
+  constants text;
   probe text;
 BEGIN
   epoch := treaty_at.epoch();
@@ -170,10 +194,7 @@ BEGIN
   ELSIF treaty_at.names_parent_table(statement) THEN
     RETURN NULL;
   END IF;
-  names := ARRAY(SELECT CASE t WHEN 0 THEN 'pg_catalog.unknown' ELSE pg_catalog.format_type(t, -1) END
-                 FROM pg_catalog.unnest(declared) t);
-  statement := pg_catalog.concat('(' || nullif(pg_catalog.array_to_string(names, ', '), '') || ') ',
-                                 'AS ', statement);
+  statement := treaty_at.signature_sql(declared) || statement;
   SELECT * INTO plan, types FROM treaty_at.plan_of(statement, NULL);
   tables := treaty_at.tables_of(plan);
   IF pg_catalog.jsonb_array_length(plan) > 1 OR pg_catalog.cardinality(types) > parameters_max
@@ -189,13 +210,16 @@ BEGIN
   IF plan IS NULL OR query IS NULL THEN
     RAISE 'its conditions cannot be tested';
   END IF;
+  IF statement COLLATE "C" ~ $re$'|[$]\D|(?<![\w$])\d$re$ THEN
+    SELECT * INTO query, constants FROM treaty_at.lift_constants(query, pg_catalog.cardinality(types));
+  END IF;
   query := pg_catalog.format('%s AS SELECT CASE WHEN treaty_at.epoch() = %s THEN NOT EXISTS (%s) END',
     '(' || nullif(pg_catalog.array_to_string(names, ', '), '') || ')', epoch, query);
   probe := pg_catalog.jsonb_build_object(
     'types', types::bigint[], 'plain', treaty_at.only_compares(plan) AND statement !~* E'\\minto\\M',
     'name', 'treaty_at_probe_'
       || pg_catalog.left(pg_catalog.encode(pg_catalog.sha256(pg_catalog.textsend(query || types::text)), 'hex'), 32),
-    'query', query, 'statement', statement, 'surroundings', treaty_at.surroundings(),
+    'query', query, 'constants', constants, 'statement', statement, 'surroundings', treaty_at.surroundings(),
     'epoch', epoch, 'searches', treaty_at.compile_lock_searches(plan, names),
     'uses', CASE WHEN treaty_at.may_have_uses(plan::text) THEN treaty_at.uses_of_plan(plan) END);
   RAISE 'compiled'; -- only a rollback releases the plan's locks

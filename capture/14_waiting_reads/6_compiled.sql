@@ -15,6 +15,8 @@ DECLARE
 BEGIN
   IF probe ->> 'surroundings' IS DISTINCT FROM treaty_at.surroundings() THEN
     RETURN NULL;
+  ELSIF probe ->> 'constants' IS NOT NULL THEN
+    arguments := coalesce(nullif(pg_catalog.left(arguments, -1), '') || ', ', '(') || (probe ->> 'constants') || ')';
   END IF;
   FOR attempt IN 1..2 LOOP
     BEGIN

@@ -121,6 +121,24 @@ static bool may_have_escaped(Snapshot snapshot)
 	return may_have;
 }
 
+/* As is_granted(), for SELECT. */
+static bool is_granted(Oid changes, Oid role)
+{
+	HeapTuple row = SearchSysCache1(RELOID, ObjectIdGetDatum(changes));
+	Form_pg_class table = (Form_pg_class)GETSTRUCT(row);
+	bool is_null;
+	Datum acl =
+		SysCacheGetAttr(RELOID, row, Anum_pg_class_relacl, &is_null);
+	bool granted =
+		!table->relrowsecurity ||
+		has_privs_of_role(role, table->relowner) ||
+		(!is_null && aclmask(DatumGetAclP(acl), role, table->relowner,
+				     ACL_SELECT, ACLMASK_ANY) != 0);
+
+	ReleaseSysCache(row);
+	return granted;
+}
+
 /* As may_see_keys(). */
 static bool may_see_keys(Oid changes, Oid root)
 {
@@ -128,7 +146,8 @@ static bool may_see_keys(Oid changes, Oid root)
 	HeapTuple row;
 	bool may_see;
 
-	if (pg_class_aclcheck(changes, caller, ACL_SELECT) == ACLCHECK_OK)
+	if (pg_class_aclcheck(changes, caller, ACL_SELECT) == ACLCHECK_OK &&
+	    is_granted(changes, caller))
 		return true;
 	row = SearchSysCache1(RELOID, ObjectIdGetDatum(root));
 	may_see = !((Form_pg_class)GETSTRUCT(row))->relrowsecurity;

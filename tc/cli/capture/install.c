@@ -22,14 +22,10 @@ static const unsigned char script[] = {
 #include "capture/script.inc"
 };
 
-static const char refuse_publication[] =
-	"DO $$\n"
-	"BEGIN\n"
-	"  IF pg_catalog.to_regnamespace('treaty_at') IS NULL AND EXISTS (SELECT FROM pg_catalog.pg_publication WHERE puballtables) THEN\n"
-	"    RAISE 'a publication FOR ALL TABLES would include the undo images, and a subscriber without their tables would stop;"
-	" publish the application''s tables or schemas instead, or give --allow-publication' USING ERRCODE = '55000';\n"
-	"  END IF;\n"
-	"END $$;\n\n";
+static const char protect_images[] = "SELECT treaty_at.protect_images();\n";
+
+static const char allow_publication[] =
+	"SELECT treaty_at.configure('{\"allow_publication\": true}');\n";
 
 /* docs/reference/at-limits.md has the same list. */
 static const char changed_promises[] =
@@ -44,7 +40,8 @@ static const char changed_promises[] =
 	"    --version-columns. It undoes all of a transaction's branches here at once.\n"
 	"  - SERIALIZABLE transactions of different global transactions can abort each other.\n"
 	"  - pg_dump must read treaty_at: GRANT SELECT ON ALL TABLES IN SCHEMA treaty_at to its\n"
-	"    role, unless that is in --grant or has pg_read_all_data.\n"
+	"    role, unless that is in --grant or has pg_read_all_data. Once any table has\n"
+	"    row-level security, it needs BYPASSRLS too.\n"
 	"  - Seata's client can no longer write here.\n";
 
 static const char refuse_unsupported[] =
@@ -139,9 +136,12 @@ static void put_list(struct buf *sql, const char *member,
 /* Everything that locks no table of the application. */
 static void put_schema(struct buf *sql, const struct install_options *o)
 {
-	buf_put_text(sql, o->allow_publication ? "" : refuse_publication);
 	buf_put_text(sql, o->accept_refusals ? "" : note_upgrade);
 	buf_put(sql, (struct bytes){ script, sizeof script });
+	buf_put_text(sql,
+		     o->allow_publication
+			     ? allow_publication
+			     : "SELECT treaty_at.refuse_publications();\n");
 	put_list(sql, "exclude", o->exclude);
 	buf_put_text(sql, refuse_unsupported);
 	put_list(sql, "version_columns", o->version_columns);
@@ -201,6 +201,7 @@ static void print_script(struct cli *c, const struct install_options *o)
 		&c->out,
 		"SELECT pg_catalog.count(treaty_at.update_triggers(rel, upgrading => true)) FROM treaty_at.tables() rel;\n"
 		"SELECT treaty_at.switch('on');\n");
+	buf_put_text(&c->out, protect_images);
 	buf_put_text(&c->out, wait_reads_sql(o));
 	put_role_calls(&c->out, "add_service_role", o->service_roles);
 	put_native(&c->out, o);
@@ -313,6 +314,9 @@ static int install(struct admin *a, const struct install_options *o)
 			a,
 			"SELECT pg_catalog.format('SELECT treaty_at.update_triggers(%s, upgrading => true)', rel::pg_catalog.oid),"
 			" pg_catalog.format('the table %s did not get its triggers', rel) FROM treaty_at.tables() rel");
+	if (rc == EXIT_OK)
+		rc = admin_run(a, protect_images,
+			       "the images did not get row-level security");
 	if (rc == EXIT_OK)
 		rc = admin_run(a, wait_reads_sql(o),
 			       o->no_wait_reads
@@ -445,6 +449,7 @@ static const char refuse_dependents[] =
 	"    FROM pg_catalog.pg_depend d, pg_catalog.pg_identify_object(d.refclassid, d.refobjid, 0) used\n"
 	"    WHERE d.deptype = 'n' AND d.objid >= 16384 AND used.schema = 'treaty_at'\n"
 	"      AND d.classid NOT IN ('pg_catalog.pg_trigger'::regclass, 'pg_catalog.pg_event_trigger'::regclass)\n"
+	"      AND (d.classid, d.objid) NOT IN (SELECT tableoid, oid FROM pg_catalog.pg_policy WHERE polname = 'whole_tables')\n"
 	"      AND (pg_catalog.pg_identify_object(d.classid, d.objid, 0)).schema IS DISTINCT FROM 'treaty_at' LIMIT 1);\n"
 	"BEGIN\n"
 	"  IF object IS NOT NULL THEN\n"

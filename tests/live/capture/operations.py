@@ -598,7 +598,7 @@ def test_a_subscriber_sees_commits_and_rollbacks(w):
     db.stop()
 
 
-def test_a_publication_of_all_tables_needs_consent_or_gets_a_warning(w):
+def test_a_publication_of_all_tables_works_with_consent(w):
     enable_logical_replication(w)
     schema = SCHEMA + "ALTER TABLE audit REPLICA IDENTITY FULL"
     first, later = w.database(schema, install=False, serve=False), w.database(schema)
@@ -609,8 +609,8 @@ def test_a_publication_of_all_tables_needs_consent_or_gets_a_warning(w):
     first.install("--allow-publication")
     first.serve()
 
-    done = w.attempt(later.admin_dsn, "CREATE PUBLICATION everything FOR ALL TABLES")
-    check("it warns", done.returncode == 0 and "WARNING" in done.stderr and "undo images" in done.stderr, done)
+    later.install("--allow-publication")
+    later.root.sql("CREATE PUBLICATION everything FOR ALL TABLES")
     for db in (first, later):
         said = check_ready(db)
         check("at check names it", "warning: the publication everything" in said, said)

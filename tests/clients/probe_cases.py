@@ -9,7 +9,7 @@ import random
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
-from cases import block, pooled_case, same
+from cases import block, direct_case, outside, pooled_case, same
 from queue_cases import QueueRelay
 from world import NATIVE, fetch, until
 
@@ -114,3 +114,41 @@ def reads_of_random_repeated_texts_are_right(s, hook):
     text = f"SELECT count(*)::text FROM pg_prepared_statements WHERE name ~ ? /* {hook} */"
     prepared = block(query(hook, "auto", text, [["text", "^treaty_at_probe"]]))
     until("a session has a compiled probe", lambda: s.run(prepared)[-1] != "0")
+
+
+@direct_case
+def reads_leave_no_value_in_the_statistics(s, hook):
+    """Only a value can put the secret there: the server replaces the constants of the application's own statements."""
+    admin, relay, secret = s.world.admin, QueueRelay(s), "078-05-11"
+    admin(f"{SCHEMA}; CREATE EXTENSION IF NOT EXISTS pg_stat_statements")
+    admin(f"INSERT INTO badge (id, name, n) VALUES (1, '{secret}', 7), (2, 'other', 0)")
+    uses = (
+        ("SELECT n::text FROM badge WHERE name = ?", [["text", secret]]),
+        (f"SELECT n::text FROM badge WHERE name = '{secret}'", []),
+        (f"SELECT n::text FROM badge WHERE name = '{secret}' AND id < ? AND ';' <> ''", [["int", "3"]]),
+        (f"UPDATE badge SET ok = ? WHERE name = '{secret}' RETURNING n::text", [["bool", "true"]]),
+    )
+    try:
+        for track in "top", "all":
+            admin(f"ALTER SYSTEM SET pg_stat_statements.track = '{track}'")
+            admin("SELECT pg_reload_conf()")
+            admin(AGENTS_ROUND)
+            for text, values in uses:
+                step = query(hook, "commit", f"{text} /* {track} */", values)
+                same(s.run(outside(step), *[block(step)] * 4)[-1], "7")
+                for row, must_wait in (1, True), (2, False):
+                    until(
+                        "phase two", lambda: not admin("SELECT 1 FROM treaty_at.change WHERE rel = 'badge'::regclass")
+                    )
+                    result = beside_holder(s, relay, f"UPDATE badge SET n = 8 WHERE id = {row}", step)
+                    same((text, row, result), (text, row, ("7", must_wait)))
+            kept = admin(
+                "SELECT replace(left(query, 300), E'\\n', ' ') FROM pg_stat_statements WHERE query ~ 'badge|treaty_at'"
+            )
+            assert any("FROM badge" in text for (text,) in kept), kept
+            same(
+                (track, admin(f"SELECT left(query, 200) FROM pg_stat_statements WHERE query ~ '{secret}'")), (track, [])
+            )
+    finally:
+        admin("ALTER SYSTEM RESET pg_stat_statements.track")
+        admin("SELECT pg_reload_conf()")

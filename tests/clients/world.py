@@ -281,7 +281,8 @@ class World:
             stdout=subprocess.PIPE,
             stdin=subprocess.DEVNULL,
             text=True,
-            env=os.environ | {"TREATY_TEMPLATES": ROOT + "/build/server-templates"},
+            env=os.environ
+            | {"TREATY_TEMPLATES": ROOT + "/build/server-templates", "SERVERS_PRELOAD": "pg_stat_statements"},
             start_new_session=True,
         )
         atexit.register(lambda: (servers.terminate(), servers.wait()))

@@ -227,8 +227,8 @@ type explainer struct {
 	args [][]any
 }
 
-func (e explainer) Binding(ctx context.Context, query string) scope.Binding {
-	args, mode := e.args[0], e.mode
+func (e explainer) Binding(ctx context.Context, index int, query string) scope.Binding {
+	args, mode := e.args[index], e.mode
 	var rewriter pgx.QueryRewriter
 options:
 	for ; len(args) > 0; args = args[1:] {

@@ -28,7 +28,7 @@ func bindingOf(inner driver.Conn) scope.Binding {
 	return binding
 }
 
-func (c ownConn) Binding(_ context.Context, query string) scope.Binding {
+func (c ownConn) Binding(_ context.Context, _ int, query string) scope.Binding {
 	if c.binding == nil {
 		binding := bindingOf(c.inner)
 		c.binding = &binding

@@ -23,7 +23,7 @@ import { classify, type Kind, Lock, scansOf, type Text } from './pg-text.js';
 import { ProbeCache } from './probes/cache.js';
 import { fieldsOf, replaces, Savepoints } from './probes/failures.js';
 import { WritingRoutines } from './probes/routines.js';
-import { type BoundText, BYTES_MAX, isCompilable } from './probes/values.js';
+import { type BoundText, BYTES_MAX, hasLiteral, hasSureTexts, isCompilable } from './probes/values.js';
 import type { ValuesOf } from './receipts/swallowed.js';
 import type { Finish, Scope } from './scope.js';
 
@@ -83,7 +83,7 @@ const CAPTURE_VERSION_MIN = 5;
 const STRICT_SETTING =
 	"SELECT coalesce(nullif(pg_catalog.current_setting('treaty.strict', true), ''), treaty_at.is_enforced()::text)";
 const AFTER_READ = 'treaty_at.after_read()';
-/** The first version with after_read_or_repeat(), after_error() and enter_outside(). */
+/** The first version with before_statement(), after_read_or_repeat(), after_error() and enter_outside(). */
 const REREAD_VERSION = 6;
 const REREADS_MAX = 10;
 /** A plan does not show these effects. */
@@ -659,8 +659,23 @@ export class DirectSession {
 		};
 	}
 
+	/** Explains a text with literals inside capture, and waits. After null, the hook must send the EXPLAIN. */
+	async #beforeStatement(bound: BoundText): Promise<string | null> {
+		const { text, values, declared } = bound;
+		if ((this.target.captureVersion ?? 0) < REREAD_VERSION || !hasLiteral(text) || !hasSureTexts(bound)) return null;
+		if (values.length === 0) return this.wire.query('SELECT treaty_at.before_statement($1)::text', [text]);
+		const found = await this.wire.query('SELECT treaty_at.parameter_types($1, $2)', [text, `{${declared.join()}}`]);
+		const types = JSON.parse(found ?? '[]') as number[];
+		const texts = types.length === values.length ? bound.textsAs(types) : undefined;
+		if (texts === undefined) return null;
+		return this.wire.query('SELECT treaty_at.before_statement($1, $2, $3)::text', [text, texts, `{${types.join()}}`]);
+	}
+
 	/** Waits for the undecided changes that fit the statement, and returns the call that waits for later ones. */
 	async #probe(sql: string, scans: 'plan' | 'code' | 'tables', call: Call): Promise<string | undefined> {
+		const bound = scans === 'plan' && !call.leaksRows && call.bound(sql);
+		const verdict = bound ? await this.#beforeStatement(bound) : null;
+		if (verdict !== null) return verdict === 'true' ? AFTER_READ : undefined;
 		let plan: string | null = null;
 		try {
 			if (scans === 'plan' && !call.leaksRows) plan = await call.explain(EXPLAIN, sql);

@@ -5,6 +5,11 @@
 #include "rm-agent/at/session/wrapped.h"
 #include "rm-agent/at/text/glance.h"
 
+/* The first version of capture's functions with before_statement(). */
+#define LITERALS_VERSION 6
+#define BYTEA_OID        17
+#define PARAMS_MAX       65534 /* beside the text */
+
 static bool has_plan(struct bytes text)
 {
 	static const char *const verbs[] = { "SELECT", "WITH",    "VALUES",
@@ -75,6 +80,79 @@ static bool is_true(const struct db_result *r)
 	return bytes_equal(db_value(r, 0, 0).data, BYTES("true"));
 }
 
+static bool is_digit(uint8_t c)
+{
+	return c >= '0' && c <= '9';
+}
+
+/* Whether the text may have a string or a number. It errs towards yes. */
+static bool has_literal(struct bytes text)
+{
+	bool in_word = false;
+
+	for (size_t i = 0; i < text.len; i++) {
+		const uint8_t c = text.data[i];
+		const bool is_last = i + 1 == text.len;
+
+		if (c == '\'' || (is_digit(c) && !in_word) ||
+		    (c == '$' && !is_last && !is_digit(text.data[i + 1])))
+			return true;
+		in_word = is_digit(c) || c == '$' || c == '_' ||
+			  ((c | 0x20) >= 'a' && (c | 0x20) <= 'z');
+	}
+	return false;
+}
+
+/*
+ * Sends both steps for a text with literals, whose EXPLAIN would leave them in pg_stat_statements.
+ * *done: it has; otherwise the EXPLAIN must follow. Codes as db_exec().
+ */
+static int before_statement(struct treaty_at *at, const struct at_run *run,
+			    struct bytes text, struct db_result *out,
+			    bool *done)
+{
+	const size_t n = run->n_params;
+	struct db_stmt stmt = { .n_params = n + 1 };
+	struct value *params;
+	struct buf sql, oids;
+	int rc;
+
+	*done = false;
+	if (!has_plan(text) || !has_literal(text) || n > PARAMS_MAX ||
+	    capture_state_of(at->resource, false).version < LITERALS_VERSION)
+		return OK;
+	params = arena_array(&at->call_arena, n + 1, sizeof *params);
+	if (!params)
+		return OK;
+	params[0] = (struct value){ VALUE_TEXT, text };
+	buf_init(&sql, &at->call_arena.as_mem);
+	buf_init(&oids, &at->call_arena.as_mem);
+	buf_put_text(&sql, "SELECT treaty_at.before_statement($1, ARRAY[");
+	for (size_t i = 0; i < n; i++) {
+		const bool is_bytes = run->params[i].type == VALUE_BYTES;
+		const uint32_t oid = run->oids ? run->oids[i] : 0;
+
+		if (is_bytes && oid != 0 && oid != BYTEA_OID)
+			return OK;
+		params[i + 1] = run->params[i];
+		buf_printf(&sql, "%s$%zu%s", i > 0 ? ", " : "", i + 2,
+			   is_bytes ? "::pg_catalog.bytea" : "");
+		buf_put_text(&sql, "::pg_catalog.text");
+		buf_printf(&oids, "%s%u", i > 0 ? "," : "",
+			   is_bytes ? BYTEA_OID : oid);
+	}
+	buf_put_text(&sql, "]::pg_catalog.text[], '{");
+	buf_put(&sql, buf_bytes(&oids));
+	buf_put_text(&sql, "}')::pg_catalog.text");
+	if (buf_error(&sql) != OK || buf_error(&oids) != OK)
+		return OK;
+	stmt.sql = buf_bytes(&sql);
+	stmt.params = params;
+	rc = db_exec(at->db, &stmt, &at->call_arena, out);
+	*done = rc == OK && db_value(out, 0, 0).type != VALUE_NULL;
+	return rc;
+}
+
 #define BEFORE_CODE                                                            \
 	"treaty_at.before_read(pg_catalog.json_build_array(pg_catalog.json_build_object('Call', $1::pg_catalog.text))::pg_catalog.text)"
 
@@ -103,11 +181,15 @@ int probe_before(struct treaty_at *at, struct at_run *run, struct bytes text,
 {
 	struct bytes plan = BYTES("");
 	struct db_result r;
-	int rc = has_plan(text) ? explain(at, run, text, &plan) : OK;
+	bool done;
+	int rc = before_statement(at, run, text, &r, &done);
 
-	if (rc != OK)
-		return rc;
-	rc = before_read(at, text, plan, &r);
+	if (rc == OK && !done) {
+		rc = has_plan(text) ? explain(at, run, text, &plan) : OK;
+		if (rc != OK)
+			return rc;
+		rc = before_read(at, text, plan, &r);
+	}
 	if (rc != OK)
 		return at_fail_db(at, rc, "waiting for undecided rows");
 	*due = is_true(&r);
@@ -121,10 +203,15 @@ int probe_again(struct treaty_at *at, const struct at_run *run,
 				      .params = run->params,
 				      .n_params = run->n_params };
 	struct db_result r = { 0 };
+	bool done;
 	int rc;
 
 	if (!probe_is_needed(text))
 		return OK;
+	rc = before_statement(at, run, text, &r, &done);
+	if (rc != OK || done)
+		return rc;
+	r = (struct db_result){ 0 };
 	rc = has_plan(text) ? db_exec(at->db, &stmt, &at->call_arena, &r) : OK;
 	return rc == OK ? before_read(at, text, plan_in(&r), &r) : rc;
 }

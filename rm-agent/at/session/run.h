@@ -127,6 +127,8 @@ struct at_run {
 	/* The types that the application gave them, where the values do not tell, as struct
 	 * sql_binds has them; NULL: none. Without them a condition may mean other rows. */
 	const struct bytes *types;
+	const uint32_t
+		*oids; /* PostgreSQL: the same for any type, with 0 for none */
 	/* MySQL: the database in which it was prepared, if that is not the present one. The
 	 * server looks for its tables there. */
 	const char *elsewhere;

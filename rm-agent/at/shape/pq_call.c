@@ -40,19 +40,22 @@ static int bind_params(struct pq_call *call, const struct pq_param *params,
 		arena_array(&at->call_arena, n + 1, sizeof *values);
 	struct bytes *types =
 		arena_array(&at->call_arena, n + 1, sizeof *types);
+	uint32_t *oids = arena_array(&at->call_arena, n + 1, sizeof *oids);
 
-	if (!values || !types)
+	if (!values || !types || !oids)
 		return at_fail(at, E_NOMEM, "out of memory for parameters");
 	call->params = params;
 	call->run.params = values;
 	call->run.n_params = n;
 	call->run.types = NULL;
+	call->run.oids = oids;
 	for (size_t i = 0; i < n; i++) {
 		const char *name = pg_cast_name(params[i].type);
 		int rc = decode_param(at, &params[i], i + 1, &values[i]);
 
 		if (rc != OK)
 			return rc;
+		oids[i] = params[i].type;
 		if (name)
 			types[i] = bytes_of(name);
 		if (params[i].type)

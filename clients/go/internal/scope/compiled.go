@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 )
 
 // This file replaces a repeated text's EXPLAIN. clients/README.md has the steps, under "Compiled probes".
@@ -58,7 +57,7 @@ func (st *Statement) bindProbe(conn Explainer) (*boundProbe, error) {
 	if d.login == "" || len(st.queries) != 1 || !hasPlan(st.Text, st.queries[0]) {
 		return nil, nil
 	}
-	binding := conn.Binding(st.ctx, st.queries[0])
+	binding := conn.Binding(st.ctx, 0, st.queries[0])
 	if binding.Encoder == nil || len(binding.Query) > compiledBytesMax {
 		return nil, nil
 	}
@@ -81,8 +80,7 @@ func (st *Statement) bindProbe(conn Explainer) (*boundProbe, error) {
 	for i, value := range binding.Values {
 		argument, ok := binding.Encoder(probe.Types[i], value)
 		text, _ := argument.(string)
-		// The server's error for an invalid string must be about the application's own parameter.
-		if size += len(text); !ok || size > compiledBytesMax || !utf8.ValidString(text) || strings.Contains(text, "\x00") {
+		if size += len(text); !ok || size > compiledBytesMax || !isText(text) {
 			return nil, nil
 		}
 		arguments = append(arguments, argument)

@@ -96,7 +96,7 @@ func (st *Statement) chooseByKey(conn Conn) error {
 	if !st.guarded || !st.SingleChange || st.arguments == nil || len(st.queries) != 1 || d.local.hooked && !d.local.rejoin {
 		return nil
 	}
-	binding := st.arguments.Binding(st.ctx, st.queries[0])
+	binding := st.arguments.Binding(st.ctx, 0, st.queries[0])
 	if !binding.Rereads || binding.HidesCount && !st.Returns || len(binding.Query) > compiledBytesMax ||
 		slices.ContainsFunc(binding.Values, func(value any) bool { return !Reusable(value) }) {
 		return nil

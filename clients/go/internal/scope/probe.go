@@ -3,6 +3,7 @@ package scope
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"reflect"
 	"regexp"
@@ -16,7 +17,7 @@ const (
 	explainPrefix = "EXPLAIN (VERBOSE, FORMAT JSON) "
 	explainedMax  = 100 // statements of a batch
 
-	rereadVersion = 6 // the first with after_read_or_repeat(), after_error() and enter_outside()
+	rereadVersion = 6 // the first with before_statement(), after_read_or_repeat(), after_error() and enter_outside()
 	rereadsMax    = 10
 )
 
@@ -26,8 +27,8 @@ var creates = regexp.MustCompile(`(?i)\b(?:DECLARE|INTO)\b`)
 // Explainer is a Conn that has the parameters of the application's call.
 type Explainer interface {
 	Conn
-	// Binding describes the call's only query.
-	Binding(ctx context.Context, query string) Binding
+	// Binding describes the call's query at that index.
+	Binding(ctx context.Context, index int, query string) Binding
 	// Explain runs sql with the parameters of the call's query at that index, and returns its only value.
 	// It returns "" unless they are all Reusable.
 	Explain(ctx context.Context, index int, sql string) (string, error)
@@ -133,27 +134,11 @@ func (st *Statement) checkOrReread(conn Conn) (again bool, _ error) {
 
 // probePlans shows the statement's plans to capture, which waits for the present holders.
 func (st *Statement) probePlans(conn Conn) error {
-	if st.Scans == ScansCode {
-		st.plans = []any{asCode(st.queries)}
-	} else if explainer, ok := conn.(Explainer); ok {
-		if err := st.explain(explainer); err != nil {
-			return err
-		}
-	} else if replayer, ok := conn.(Replayer); ok && st.plans == nil {
-		if err := st.explainRequest(replayer); err != nil {
-			return err
-		}
+	waits, err := st.showPlans(conn, st.direct.target.version.Load() >= rereadVersion)
+	if err == nil && waits == "" { // capture could not explain a text, so its own EXPLAIN must tell why
+		st.plans = nil
+		waits, err = st.showPlans(conn, false)
 	}
-	if st.compiled != nil {
-		st.compiled.follows = false
-	}
-	plans, unplanned := st.plans, ""
-	if plans == nil {
-		plans, unplanned = []any{asCode(st.queries)}, ", treaty_at.before_read(NULL)"
-	}
-	// A plan has the application's values, and the server logs the text of a statement that fails.
-	calls := listParameters("treaty_at.before_read(", ")", 1, len(plans)) + unplanned
-	waits, err := conn.Query(st.ctx, "SELECT (true = ANY (ARRAY["+calls+"]))::text", plans...)
 	if st.probesAgain = waits == "true"; st.probesAgain {
 		st.Watched, st.Waits = true, true
 		// A text that never waits is not compiled, because its result would then be held in memory.
@@ -164,6 +149,41 @@ func (st *Statement) probePlans(conn Conn) error {
 	return err
 }
 
+// showPlans returns "true" if after_read() must follow, or else "false". Only with hides can it return "".
+func (st *Statement) showPlans(conn Conn, hides bool) (string, error) {
+	if st.Scans == ScansCode {
+		st.plans = []any{asCode(st.queries)}
+	} else if explainer, ok := conn.(Explainer); ok {
+		if err := st.explain(explainer, hides); err != nil {
+			return "", err
+		}
+	} else if _, ok := conn.(Replayer); ok && st.plans == nil {
+		if err := st.explainRequest(conn, hides); err != nil {
+			return "", err
+		}
+	}
+	if st.compiled != nil {
+		st.compiled.follows = false
+	}
+	plans, unplanned := st.plans, ""
+	if plans == nil {
+		plans, unplanned = []any{asCode(st.queries)}, ", treaty_at.before_read(NULL)"
+	}
+	// A plan has the application's values, and the server logs the text of a statement that fails.
+	var calls []string
+	var arguments []any
+	for _, plan := range plans {
+		if text, ok := plan.(*literalText); ok {
+			calls, arguments = append(calls, text.call(len(arguments)+1)), append(arguments, text.arguments...)
+		} else {
+			arguments = append(arguments, plan)
+			calls = append(calls, fmt.Sprintf("treaty_at.before_read($%d)", len(arguments)))
+		}
+	}
+	return conn.Query(st.ctx, "SELECT CASE WHEN pg_catalog.array_position(due, NULL) IS NULL THEN (true = ANY (due))::text END"+
+		" FROM (SELECT ARRAY["+strings.Join(calls, ", ")+unplanned+"] OFFSET 0) calls (due)", arguments...)
+}
+
 // asCode returns what capture takes in place of a plan, to find the routines in these texts.
 func asCode(queries []string) string {
 	call, _ := json.Marshal([]map[string]string{{"Call": joinDistinct(queries)}})
@@ -171,15 +191,22 @@ func asCode(queries []string) string {
 }
 
 // explainRequest sets the plan of a call's only query, if it can.
-func (st *Statement) explainRequest(conn Replayer) error {
+func (st *Statement) explainRequest(conn Conn, hides bool) error {
 	if st.arguments == nil || len(st.queries) != 1 || !hasPlan(st.Text, st.queries[0]) {
 		return nil
 	}
-	query := st.arguments.Binding(st.ctx, st.queries[0]).Query
-	if query == "" {
+	binding := st.arguments.Binding(st.ctx, 0, st.queries[0])
+	if binding.Query == "" {
 		return nil
+	} else if hides {
+		if text, isStale, err := st.bindLiteralText(conn, binding); isStale || err != nil {
+			return err
+		} else if text != nil {
+			st.plans = []any{text}
+			return nil
+		}
 	}
-	plan, err := conn.ExplainRequest(explainPrefix, query)
+	plan, err := conn.(Replayer).ExplainRequest(explainPrefix, binding.Query)
 	if plan != "" {
 		st.plans = []any{plan}
 	}
@@ -192,7 +219,7 @@ func hasPlan(text Text, query string) bool {
 }
 
 // explain sets the plans, unless the call has a statement whose plan it cannot get.
-func (st *Statement) explain(conn Explainer) error {
+func (st *Statement) explain(conn Explainer, hides bool) error {
 	if st.plans = nil; len(st.queries) > explainedMax {
 		return nil
 	}
@@ -204,7 +231,7 @@ func (st *Statement) explain(conn Explainer) error {
 			if unsettled || !hasPlan(text, query) {
 				return nil
 			}
-			plan, err := conn.Explain(st.ctx, i, explainPrefix+query)
+			plan, err := st.planOf(conn, i, hides)
 			if SQLState(err) != "" {
 				return err
 			} else if err != nil || plan == "" {
@@ -216,6 +243,18 @@ func (st *Statement) explain(conn Explainer) error {
 	}
 	st.plans = plans
 	return nil
+}
+
+// planOf returns the plan of the call's query at that index, or a *literalText, or "".
+func (st *Statement) planOf(conn Explainer, index int, hides bool) (any, error) {
+	if hides {
+		if text, isStale, err := st.bindLiteralText(conn, conn.Binding(st.ctx, index, st.queries[index])); isStale || err != nil {
+			return "", err
+		} else if text != nil {
+			return text, nil
+		}
+	}
+	return conn.Explain(st.ctx, index, explainPrefix+st.queries[index])
 }
 
 // harmlessCalls are the keywords and common built-in functions that precede a parenthesis.

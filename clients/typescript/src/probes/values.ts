@@ -26,8 +26,21 @@ function bytesOf(value: unknown, depth: number): number {
 	if (value instanceof Date && value.constructor === Date && !isNaN(value.getTime())) return value.toISOString().length;
 	if (!Array.isArray(value) || depth > DIMENSIONS_MAX) return Infinity;
 	let sum = 0;
-	for (const item of value) if ((sum += bytesOf(item, depth + 1)) > BYTES_MAX) break;
+	for (const item of value) sum += bytesOf(item, depth + 1);
 	return sum;
+}
+
+/** Whether the text may have a string or a number, which an EXPLAIN would leave in pg_stat_statements. */
+export function hasLiteral(text: string): boolean {
+	return /'|\$\D|(?<![\w$])\d/.test(text);
+}
+
+/** As `isCompilable()`, for one use, so the sizes do not matter. */
+export function hasSureTexts({ text, values, declared }: BoundText): boolean {
+	return (
+		[text, ...values].every((value) => bytesOf(value, 1) < Infinity) &&
+		Array.from(declared).every((oid) => oid === oid >>> 0)
+	);
 }
 
 export function isCompilable({ text, values, declared }: BoundText): boolean {

@@ -30,10 +30,10 @@ class Status(Enum):
 _STATUSES = (Status.IDLE, Status.OPEN, Status.OPEN, Status.FAILED, Status.GONE)
 
 
+_ARGUMENTS = "$1, $2::pg_catalog.text::pg_catalog.{}[]"
 _EXPLAIN = "EXPLAIN (VERBOSE, FORMAT JSON) "
 _JSON_OID = 114
 _LOCKER = "treaty lock "
-_CALL = "SELECT treaty_at.{}($1, $2::pg_catalog.text::pg_catalog.{}[])"
 
 
 @dataclass
@@ -42,6 +42,11 @@ class PipelinedRead:
 
     send: Callable[[str, str], Awaitable[str | None]]  # runs the statement, and after_text() with these arguments
     is_clear: bool = False  # the cursor has the statement's rows, and the application may see them
+
+
+def _call_sql(function: str, arguments: str, types: Sequence[int]) -> str:
+    declared = f", '{{{','.join(map(str, types))}}}'" if types else ""
+    return f"SELECT treaty_at.{function}({arguments}{declared})::pg_catalog.text"
 
 
 class Query(NamedTuple):
@@ -122,9 +127,15 @@ class Link(ABC):
     def bind(self, query: Query, values: Any) -> Bound:
         """The statement for a compiled probe, given UTF-8 and standard strings. Raises on any doubt."""
 
+    def inline(self, query: Query, values: Any) -> str | None:
+        """The text with its values, if the driver binds them on the client."""
+        return None
+
     @abstractmethod
-    async def call(self, function: str, text: str, array: str, element_type: str) -> str | None:
-        """Calls a function of capture with a text and an array, which are bound if the driver can."""
+    async def call(
+        self, function: str, text: str, array: str, element_type: str, types: Sequence[int] = ()
+    ) -> str | None:
+        """Calls a function of capture with a text and an array, which are bound if the driver can, and any `types`."""
 
     async def rollback(self) -> None:
         await self.command("ROLLBACK")
@@ -240,6 +251,14 @@ class PsycopgLink(Link):
         plan = await self._wait(self._exchange(send, _EXPLAIN.encode() + bound.query, *params))
         return bool(await self._wait(self._exchange(send, b"SELECT treaty_at.before_read($1)", [plan])) == b"t")
 
+    def inline(self, query: Query, values: Any) -> str | None:
+        psycopg, cursor = import_module("psycopg"), getattr(query.cursor, "_cursor", query.cursor)
+        if values is not None and cursor._query_cls is not psycopg.ClientCursor._query_cls:
+            return None
+        bound = cursor._query_cls(psycopg.adapt.Transformer(cursor))
+        bound.convert(query.text, values)
+        return str(bound.query, self._connection.info.encoding)
+
     def bind(self, query: Query, values: Any) -> Bound:
         psycopg, cursor = import_module("psycopg"), getattr(query.cursor, "_cursor", query.cursor)
         sql, transformer = _sql_of(query, cursor), psycopg.adapt.Transformer(cursor)
@@ -250,8 +269,11 @@ class PsycopgLink(Link):
         texts = list(map(wire_text, bound.params or (), bound.types, bound.formats or (), strict=True))
         return Bound(bound.query.decode(), bound.types, lambda _: texts)
 
-    async def call(self, function: str, text: str, array: str, element_type: str) -> str | None:
-        sql, values = _CALL.format(function, element_type).encode(), [text.encode(), array.encode()]
+    async def call(
+        self, function: str, text: str, array: str, element_type: str, types: Sequence[int] = ()
+    ) -> str | None:
+        sql = _call_sql(function, _ARGUMENTS.format(element_type), types).encode()
+        values = [text.encode(self._connection.info.encoding), array.encode()]
         return decode(self._connection, await self._wait(self._exchange(self._pgconn.send_query_params, sql, values)))
 
     async def flush(self) -> None:
@@ -315,14 +337,21 @@ class Psycopg2Link(Link):
             cursor.execute("SELECT WHERE treaty_at.before_read(%s)", cursor.fetchone())
             return bool(cursor.rowcount)
 
+    def inline(self, query: Query, values: Any) -> str | None:
+        with closing(self._connection.cursor(cursor_factory=self._extensions.cursor)) as cursor:
+            text: bytes = cursor.mogrify(query.text, values)
+        return text.decode(self._extensions.encodings[self._connection.encoding])
+
     def bind(self, query: Query, values: Any) -> Bound:
         with closing(self._connection.cursor(cursor_factory=self._extensions.cursor)) as cursor:
             # With empty values, psycopg2 leaves %% as it is.
             return bind_literals(_sql_of(query, cursor), values or None, lambda value: cursor.mogrify("%s", (value,)))
 
-    async def call(self, function: str, text: str, array: str, element_type: str) -> str | None:
+    async def call(
+        self, function: str, text: str, array: str, element_type: str, types: Sequence[int] = ()
+    ) -> str | None:
         quoted = self._extensions.QuotedString  # the application may have its own adapter for str
-        return self._query(f"SELECT treaty_at.{function}(%s, %s)", quoted(text), quoted(array))
+        return self._query(_call_sql(function, "%s, %s", types), quoted(text), quoted(array))
 
     async def rollback(self) -> None:
         if self.driver_has_begun():
@@ -413,6 +442,10 @@ class AsyncpgLink(Link):
         # A header of 19 bytes, the number of fields in 2, the length in 4, the value, and a trailer of 2.
         return data[25:-2].decode() or None
 
+    async def test(self, condition: str) -> bool:
+        """pg_stat_statements would keep the literals of value()'s COPY."""
+        return bool(self._run(lambda raw: raw.execute("SELECT WHERE " + condition)) == "SELECT 1")
+
     async def begin(self, sql: str, wraps: bool) -> bool:
         if not wraps and self.status() is Status.IDLE:
             self._run(lambda _: self._adapter._start_transaction())
@@ -441,9 +474,11 @@ class AsyncpgLink(Link):
             raise Doubt
         return Bound(_sql_of(query, None), (), texts)
 
-    async def call(self, function: str, text: str, array: str, element_type: str) -> str | None:
+    async def call(
+        self, function: str, text: str, array: str, element_type: str, types: Sequence[int] = ()
+    ) -> str | None:
         with closing(self._adapter.cursor()) as cursor:
-            cursor.execute(_CALL.format(function, element_type), (text, array))
+            cursor.execute(_call_sql(function, _ARGUMENTS.format(element_type), types), (text, array))
             result: str | None = cursor.fetchone()[0]
             return result
 

@@ -1,8 +1,8 @@
-"""The process's cache of compiled probes, and their use. clients/README.md has the rules."""
+"""The probes that take the place of EXPLAIN: compiled ones with their cache, and those of literals. clients/README.md has the rules."""
 
 import json
 import re
-from collections.abc import Callable, Hashable, Mapping
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from functools import lru_cache
@@ -10,12 +10,13 @@ from time import monotonic
 from typing import Any
 
 from .links import Link, Query
-from .values import SIZE_MAX, array_text, is_plain
+from .values import SIZE_MAX, Bound, array_text, is_plain
 
 ENTRIES_MAX = 1000
 USES_MIN = 3
 FINDS_MAX = 3
 REUSE_TIME, REST_TIME = 60.0, 5.0
+_LITERAL = re.compile(r"'|\$\D|(?<![\w$])\d")
 _UTF8 = re.compile("'?utf[-_]?8'?", re.IGNORECASE)  # PgBouncer reports the client's own spelling
 
 
@@ -35,6 +36,46 @@ def _entry(target: Hashable, text: str, declared: tuple[int, ...]) -> _Entry:
     return _Entry()
 
 
+def _bind(link: Link, query: Query, values: Any) -> Bound | None:
+    encoding = link.setting("client_encoding") or ""
+    if not _UTF8.fullmatch(encoding) or link.setting("standard_conforming_strings") != "on":
+        return None
+    try:
+        if not is_plain(list(values.values()) if isinstance(values, Mapping) else values):
+            return None
+        bound = link.bind(query, values)
+        return None if b"\0" in bound.text.encode() else bound
+    except Exception:  # a Doubt, or an error that the driver will raise again
+        return None
+
+
+def _texts_of(bound: Bound, types: Sequence[int]) -> str | None:
+    try:
+        texts = array_text(bound.texts(types))
+        return None if b"\0" in texts.encode() else texts
+    except Exception:  # likewise
+        return None
+
+
+async def before_statement(link: Link, query: Query, values: Any) -> bool:
+    """EXPLAIN and before_read(). A text with literals is explained inside capture, so no statistics keep them."""
+    try:
+        text = link.inline(query, values)
+    except Exception:  # the driver will raise it again
+        text = None
+    is_due = None
+    if text is not None:
+        if _LITERAL.search(text) and "\0" not in text:
+            is_due = await link.call("before_statement", text, "{}", "text")
+    elif (bound := _bind(link, query, values)) and _LITERAL.search(bound.text):
+        types = bound.declared
+        if values and not types:  # the driver renders each value as the type that the server infers
+            types = json.loads(await link.call("parameter_types", bound.text, "{}", "oid") or "[]")
+        if texts := _texts_of(bound, types):
+            is_due = await link.call("before_statement", bound.text, texts, "text", types)
+    return await link.before_read(query, values) if is_due is None else is_due == "true"
+
+
 async def is_clear(
     link: Link,
     target: Hashable,
@@ -46,16 +87,8 @@ async def is_clear(
 
     It may run a pipelined read, whose error waits in `awaiting_causes`.
     """
-    encoding = link.setting("client_encoding") or ""
-    if not _UTF8.fullmatch(encoding) or link.setting("standard_conforming_strings") != "on":
-        return False
-    try:
-        if not is_plain(list(values.values()) if isinstance(values, Mapping) else values):
-            return False
-        bound = link.bind(query, values)
-        if len(bound.text.encode()) > SIZE_MAX or "\0" in bound.text:
-            return False
-    except Exception:  # a Doubt, or an error that the driver will raise again
+    bound = _bind(link, query, values)
+    if not bound or len(bound.text.encode()) > SIZE_MAX:
         return False
 
     entry, now = _entry(target, bound.text, bound.declared), monotonic()
@@ -71,11 +104,8 @@ async def is_clear(
         probe = entry.probe = compiled, json.loads(compiled)
         entry.expires_at, entry.rests_until = now + REUSE_TIME, 0
 
-    try:
-        texts = array_text(bound.texts(probe[1]["types"]))
-        if len(texts.encode()) > SIZE_MAX or "\0" in texts:
-            return False
-    except Exception:  # likewise
+    texts = _texts_of(bound, probe[1]["types"])
+    if not texts or len(texts.encode()) > SIZE_MAX:
         return False
     if query.pipelined and probe[1]["plain"]:
         async with awaiting_causes():

@@ -34,7 +34,7 @@ from .._io import BlockingContext, run
 from .failures import Savepoints, fields_of, replaces
 from .links import Link, Query, Status
 from .outside import WritingRoutines, entry_sql, is_behind_barrier, is_by_key, must_wait, needs_extension, own_xid_sql
-from .probes import is_clear
+from .probes import before_statement, is_clear
 from .rows import discard_rows, is_server_side, replay_copy, spool_copy
 from .sql import NO_CONTROL, Guard, Kind, Lock, Scans, Text, classify, literal
 from .._hook.conflicts import noting_statement
@@ -60,7 +60,7 @@ _ESCAPES = (
     " transaction, and PREPARE TRANSACTION is not supported; send each statement by itself"
 )
 VERSION_MIN = 5  # of capture's functions
-REREAD_VERSION = 6  # the first with after_read_or_repeat(), after_error() and enter_outside()
+REREAD_VERSION = 6  # the first with before_statement(), after_read_or_repeat(), after_error() and enter_outside()
 REREADS_MAX = 10
 _CREATES = re.compile(r"\b(?:DECLARE|INTO)\b", re.IGNORECASE)  # a plan does not show these effects
 _CHECKS = re.compile(r"\bCONSTRAINTS\b", re.IGNORECASE)  # SET CONSTRAINTS can fail on a row, as a query can
@@ -708,7 +708,7 @@ class Session:
     async def _before_read(self, sql: str, text: Text, query: Query | None, compiles: bool = True) -> bool:
         """True if after_read() must follow the statement."""
         if query and text.scans is Scans.PLAN and isinstance(query.rows, Sequence) and len(query.rows) <= PLANS_MAX:
-            probe = partial(self._probe, sql, text) if compiles else self.link.before_read
+            probe = partial(self._probe, sql, text) if compiles else self._explain
             return any([await probe(query, values) for values in query.rows])
         # Capture finds the routines in a text without a plan.
         is_due = await self.link.test(f"treaty_at.before_read({_json_literal([{'Call': sql.replace('\0', ' ')}])})")
@@ -718,7 +718,12 @@ class Session:
         awaiting_causes = partial(self._awaiting_causes, sql, text, query)
         if self._probes and await is_clear(self.link, self._target, query, values, awaiting_causes):
             return not (query.pipelined and query.pipelined.is_clear)
-        return await self.link.before_read(query, values)
+        return await self._explain(query, values)
+
+    async def _explain(self, query: Query, values: Any) -> bool:
+        if self._target.version < REREAD_VERSION:
+            return await self.link.before_read(query, values)
+        return await before_statement(self.link, query, values)
 
     async def _wait_for_rows(self, waits: list[str], discard: Callable[[], None] | None, rereads: bool) -> None:
         try:

@@ -30,7 +30,7 @@ import treaty.jdbc.SqlText.Lock;
  */
 final class DirectSession extends Session {
     private static final int CAPTURE_VERSION_MIN = 5;
-    /** The first version with after_read_or_repeat(), after_error() and enter_outside(). */
+    /** The first version with explain(), after_read_or_repeat(), after_error() and enter_outside(). */
     private static final int REREAD_VERSION = 6;
     private static final int REREADS_MAX = 10;
     private static final Duration REPEAT_TIME = Duration.ofSeconds(10);
@@ -178,7 +178,7 @@ final class DirectSession extends Session {
             return Guard.NONE;
         }
         return text.isSingleChange() && repeatable && !(enteredOutside && hooked)
-                && new ReadProbe(connection, postgres, url, hook.compiledProbes(), call).isByKey() ? Guard.BY_KEY : Guard.FULL;
+                && new ReadProbe(connection, postgres, url, hook.compiledProbes(), true, call).isByKey() ? Guard.BY_KEY : Guard.FULL;
     }
 
     private boolean canGuardOutside() {
@@ -405,7 +405,7 @@ final class DirectSession extends Session {
             } else if (!autosave) {
                 join("", local.scope());
             }
-            new ReadProbe(connection, postgres, url, null, call).failAgain(() -> {
+            new ReadProbe(connection, postgres, url, null, true, call).failAgain(() -> {
                 fields.put("age_ms", (System.nanoTime() - sent) / 1e6);
                 return Json.write(fields);
             }, autosave);
@@ -442,7 +442,8 @@ final class DirectSession extends Session {
     /** The wait for locked rows precedes after_read(), which forgets the rows that have changed meanwhile. */
     private Object callWithProbe(SqlText text, boolean repeatable, boolean rereads,
             Computation<Object, SQLException> call, Computation<Object, SQLException> waitForLockedRows) throws SQLException {
-        var probe = new ReadProbe(connection, postgres, url, probes ? hook.compiledProbes() : null, call);
+        var probe = new ReadProbe(connection, postgres, url, probes ? hook.compiledProbes() : null,
+                hook.direct().getOrDefault(url, 0) >= REREAD_VERSION, call);
         ReadProbe.Next next = probe.before(text, repeatable);
         Object result = awaitingCauses(text, call);
         if (next == ReadProbe.Next.AFTER_TEXT) {

@@ -6,6 +6,7 @@ import java.util.Map;
 import org.postgresql.core.BaseConnection;
 import org.postgresql.core.TransactionState;
 import org.postgresql.jdbc.AutoSave;
+import org.postgresql.jdbc.PreferQueryMode;
 import org.postgresql.util.PSQLException;
 import org.postgresql.util.ServerErrorMessage;
 import treaty.internal.Json;
@@ -39,6 +40,11 @@ final class Postgres {
 
     boolean backslashesEscape() {
         return !driver.getStandardConformingStrings();
+    }
+
+    /** The driver puts a prepared statement's values into its text. */
+    boolean inlinesValues() {
+        return driver.getPreferQueryMode() == PreferQueryMode.SIMPLE;
     }
 
     /** The driver sets a savepoint before each statement, and rolls back to it after an error. */

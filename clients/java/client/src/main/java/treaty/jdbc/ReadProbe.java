@@ -13,6 +13,8 @@ import java.util.Locale;
 import java.util.Map;
 import java.util.function.Supplier;
 import java.util.regex.Pattern;
+import java.util.stream.Collectors;
+import java.util.stream.IntStream;
 import treaty.Computation;
 import treaty.internal.Json;
 import treaty.jdbc.ProbeCache.Probe;
@@ -30,6 +32,7 @@ final class ReadProbe {
     static final int STATEMENTS_MAX = 100;
     /** COALESCE makes a parameter without a type a text (25), which no setter with a signature declares. */
     private static final String DECLARED_TYPE = "coalesce(nullif(pg_catalog.pg_typeof(coalesce(?))::pg_catalog.oid, 25), 0)";
+    private static final Pattern LITERAL = Pattern.compile("['$]|(?<!\\w)\\d");
     private static final Pattern CREATES = Pattern.compile("(?i)\\b(?:DECLARE|INTO)\\b");
 
     private final Connection connection;
@@ -40,6 +43,8 @@ final class ReadProbe {
     /** Null if the call has no plans. */
     private final StatementCall call;
     private final int timeout;
+    /** Capture has explain(). */
+    private final boolean hidesLiterals;
     /** The compiled probe that must follow the call. */
     private Computation<Boolean, SQLException> afterText;
 
@@ -49,12 +54,13 @@ final class ReadProbe {
     /** What must follow the call. */
     enum Next { NOTHING, AFTER_READ, AFTER_TEXT }
 
-    ReadProbe(Connection connection, Postgres postgres, String url, ProbeCache cache,
+    ReadProbe(Connection connection, Postgres postgres, String url, ProbeCache cache, boolean hidesLiterals,
             Computation<Object, SQLException> code) throws SQLException {
         this.connection = connection;
         this.postgres = postgres;
         this.url = url;
         this.cache = cache;
+        this.hidesLiterals = hidesLiterals;
         call = code instanceof StatementCall own && canPlanAhead(own.queries()) ? own : null;
         timeout = call == null ? 0 : call.statement().getQueryTimeout();
     }
@@ -256,6 +262,37 @@ final class ReadProbe {
 
     /** Returns null if a parameter is unknown. */
     private String planOf(Query query) throws SQLException {
+        String plan = hidesLiterals ? explainInCapture(query) : null;
+        return plan != null ? plan : explain(query);
+    }
+
+    /** Keeps a text's literals out of pg_stat_statements. Returns null if the EXPLAIN must be sent after all. */
+    private String explainInCapture(Query query) throws SQLException {
+        Parameters parameters = query.parameters();
+        int count = parameters == null ? 0 : parameters.count();
+        if (!(count > 0 && postgres.inlinesValues()) && !LITERAL.matcher(query.sql()).find()) {
+            return null;
+        }
+        String signature = count == 0 ? "" : parameters.signature();
+        String text = signature == null ? null : serverText(query.sql(), parameters != null, postgres.backslashesEscape());
+        if (text == null || count == 0) {
+            return text == null ? null : select("SELECT treaty_at.explain(?)", null, text);
+        }
+        // With fewer digits, a float's text is rounded. A parameter without a type becomes a text (25) here.
+        // The comment gives each list of types its own prepared statement.
+        String values = IntStream.rangeClosed(1, count).mapToObj(n -> "? AS v" + n).collect(Collectors.joining(", "));
+        return select("SELECT CASE WHEN pg_catalog.current_setting('extra_float_digits')::int > 0 THEN treaty_at.explain("
+                + "statement, " + listOf("v%d::pg_catalog.text", count) + ", "
+                + listOf("coalesce(nullif(pg_catalog.pg_typeof(v%d)::pg_catalog.oid, 25), 0)", count) + ") END"
+                + " FROM (SELECT " + values + ", ? AS statement) bound -- " + signature.hashCode(), parameters, text);
+    }
+
+    private static String listOf(String element, int count) {
+        return IntStream.rangeClosed(1, count).mapToObj(n -> element.replace("%d", Integer.toString(n)))
+                .collect(Collectors.joining(", ", "ARRAY[", "]"));
+    }
+
+    private String explain(Query query) throws SQLException {
         String sql = "EXPLAIN (VERBOSE, FORMAT JSON) " + query.sql();
         try (Statement explain = query.parameters() == null ? connection.createStatement() : connection.prepareStatement(sql)) {
             explain.setQueryTimeout(timeout);

@@ -56,7 +56,7 @@ int unbound_refuse(struct treaty *t, const char *what)
 			E_STATE,
 			"refused: %s in %s, which has no global transaction; use treaty_retry(), or treaty_outside() for work that needs no undo",
 			what, request->route);
-	request->has_refused = request->is_read_only || request->caller_has_xid;
+	request->has_refused = request->token[0] != '\0';
 	if (request->token[0])
 		scope_lose(request, treaty_last_error());
 	return E_STATE;

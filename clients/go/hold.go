@@ -80,7 +80,7 @@ func serveHeld(next http.Handler, w http.ResponseWriter, r *http.Request, s *sco
 		s.EndExecution(limit)
 	}
 	switch {
-	case !h.released && h.refuseReads():
+	case !h.released && h.answerRefusal():
 	case h.status == 0 && err == nil:
 		// The status is left to outer code, such as chi's Timeout or Echo's error handler.
 		h.receipt = s.Receipt(http.StatusOK, h.header.Get(receiptHeader))
@@ -167,12 +167,13 @@ func (h *heldResponse) stream(failure error) {
 	h.release(failure)
 }
 
-// refuseReads answers in the handler's place, and returns true, if the request has read without joining.
-func (h *heldResponse) refuseReads() bool {
-	if h.status == http.StatusUnauthorized { // a login check has answered before the route could join
-		return false
+// answerRefusal answers in the handler's place, and returns true, if the request has read without joining,
+// or has had work refused. The handler may have swallowed that error, as a login does with its failure counter's.
+func (h *heldResponse) answerRefusal() bool {
+	if h.status != http.StatusUnauthorized { // else a login check has answered before the route could join
+		_ = h.scope.CannotJoin()
 	}
-	refusal := h.scope.CannotJoin()
+	refusal := h.scope.Refusal()
 	if refusal == nil {
 		return false
 	}
@@ -185,7 +186,7 @@ func (h *heldResponse) refuseReads() bool {
 
 // release sends the response so far, or else the failure.
 func (h *heldResponse) release(failure error) {
-	if h.refuseReads() {
+	if h.answerRefusal() {
 		return
 	}
 	h.released, h.sent, h.failure = true, true, failure
@@ -241,6 +242,8 @@ func (h *heldResponse) Write(p []byte) (int, error) {
 	}
 	if h.failure != nil {
 		return 0, h.failure
+	} else if refusal := h.scope.Refusal(); refusal != nil {
+		return 0, refusal // serveHeld cuts the stream
 	}
 	return h.inner.Write(p)
 }

@@ -44,7 +44,7 @@ func markConflict(header http.Header, s *scope.Scope, status int) {
 // caller's transaction in [RequireXID].
 //
 // A request from a global transaction cannot write on
-// such a route, except in [Outside]. It gets a 500 if it has read there.
+// such a route, except in [Outside]. It gets a 500 if it has tried, or has read there.
 func Public(next http.Handler) http.Handler {
 	scope.RequireEnvironment()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -255,7 +255,9 @@ int treaty_serve_end(struct treaty_tx *tx, int status, treaty_header_put put,
 		put(response, HEADER_CONFLICT, tx->xid);
 	else if (passes_decline_on(tx))
 		put(response, HEADER_THROWN, s->token);
-	if (why && status < 400 && !passes_decline_on(tx)) {
+	/* After a refusal, even an error must not leave: a login may have lost its failure count. */
+	if (why &&
+	    (s->has_refused || (status < 400 && !passes_decline_on(tx)))) {
 		(void)agent_fail(E_STATE, "%s failed, because %s", s->route,
 				 why);
 		LOG_ERROR("a request's success became a 500",

@@ -192,10 +192,10 @@ static int judge_without_xid(const struct treaty_call *call, int status,
 		return OK;
 	}
 	(void)explain(E_DENIED, call, status, v);
-	if (call->scope && (lacks || call->is_read_only)) {
+	if (call->scope) {
 		scope_lose(call->scope, treaty_last_error());
 		call->scope->has_refused |=
-			v->has_refused && call->is_read_only;
+			v->has_refused && call->scope->token[0];
 	}
 	return E_DENIED;
 }

@@ -50,9 +50,17 @@ static const char *get_header(void *connection, const char *name)
 	return MHD_lookup_connection_value(connection, MHD_HEADER_KIND, name);
 }
 
-static void put_header(void *response, const char *name, const char *value)
+/* treaty_serve_end() puts at most one header. */
+struct header {
+	char name[32], value[TREATY_HEADER_MAX + 1];
+};
+
+static void put_header(void *context, const char *name, const char *value)
 {
-	(void)MHD_add_response_header(response, name, value);
+	struct header *h = context;
+
+	(void)snprintf(h->name, sizeof h->name, "%s", name);
+	(void)snprintf(h->value, sizeof h->value, "%s", value);
 }
 
 static enum MHD_Result on_request(void *context, struct MHD_Connection *c,
@@ -68,6 +76,7 @@ static enum MHD_Result on_request(void *context, struct MHD_Connection *c,
 	};
 	struct MHD_Response *response;
 	struct treaty_tx *tx = NULL;
+	struct header header = { .name = "" };
 	enum MHD_Result result;
 	int status;
 
@@ -80,14 +89,15 @@ static enum MHD_Result on_request(void *context, struct MHD_Connection *c,
 		status = reply(&t, 400, "%s", treaty_last_error());
 	else
 		status = server->handler(&server->service, &t);
+	if (tx && treaty_serve_end(tx, status, put_header, &header) != status)
+		status = reply(&t, 500, "%s", treaty_last_error());
 	response = MHD_create_response_from_buffer(strlen(t.reply), t.reply,
 						   MHD_RESPMEM_MUST_COPY);
-	if (!response) {
-		(void)treaty_release(tx); /* gives no receipt */
+	if (!response)
 		return MHD_NO;
-	}
-	if (tx)
-		status = treaty_serve_end(tx, status, put_header, response);
+	if (header.name[0])
+		(void)MHD_add_response_header(response, header.name,
+					      header.value);
 	(void)fprintf(stderr, "%d %s\n", status, t.reply);
 	result = MHD_queue_response(c, (unsigned)status, response);
 	MHD_destroy_response(response);

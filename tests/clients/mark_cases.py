@@ -146,6 +146,26 @@ def mark_refuses_a_read_on_a_route_that_does_not_join(s: Service, hook: str) -> 
     same(fetch(public, call("", order.read())["body"], {"TX-XID": xid})[0], 200)
 
 
+@also_direct
+@adapter_case
+def mark_of_a_refusal_replaces_the_answer_of_a_public_route(s: Service, hook: str) -> None:
+    """A login swallows the error of its failure counter. Whatever it then answers must not reach a stranger."""
+    order, public, token = Order(s, hook), s.url + "/public/run", "w" + unique()[:16]
+    counters = order.add(), block(order.add()), marked(s, "TX-Refused", 500)
+    for counter in counters:
+        for xid, headers in (None, {}), ("orders:1:5", {}), (None, {"TX-Read-Only": token}):
+            for status in 200, 401, 503:
+                asked = Asked(public, xid, catch(counter), token=token, headers=headers, status=status)
+                same(
+                    (counter, headers, status, asked.status, asked.marks), (counter, headers, status, 500, ["refused"])
+                )
+                assert b"results" not in asked.body and b"outside" in asked.body.lower(), vars(asked)
+    same(Asked(public, None, order.add(), declines=True).status, 500)
+    same(Asked(public, "orders:1:5", catch(order.read()), status=403).status, 500)
+    same(order.books(), {})
+    same((Asked(public, None, outside(order.add()), status=401).status, order.books()), (401, {"paid": 1}))
+
+
 @adapter_case
 def mark_of_a_refusal_fails_the_call(s: Service, caller: str) -> None:
     order, by = Order(s), {"caller": caller}

@@ -284,7 +284,11 @@ func (c *callee) serve(ctx context.Context, method string, handle func(context.C
 			_ = grpc.SetTrailer(ctx, marks) // fails only if the call has ended
 		}
 	}()
-	if err := handle(scope.With(ctx, s)); err != nil {
+	err = handle(scope.With(ctx, s))
+	if refusal := s.Refusal(); refusal != nil { // the handler's own status must not leave either
+		log.Print(refusal)
+		return status.Error(codes.Internal, refusal.Error())
+	} else if err != nil {
 		s.NoteError(err)
 		return err
 	}
@@ -321,7 +325,9 @@ type serverStream struct {
 func (s *serverStream) Context() context.Context { return s.ctx }
 
 func (s *serverStream) SendMsg(message any) error {
-	if !s.manyReplies { // a single reply reports success
+	if refusal := scope.Of(s.ctx).Refusal(); refusal != nil {
+		return refusal
+	} else if !s.manyReplies { // a single reply reports success
 		scope.Of(s.ctx).Close()
 	}
 	return s.ServerStream.SendMsg(message)

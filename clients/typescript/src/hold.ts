@@ -3,7 +3,7 @@
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import { conflictHeaders } from './conflict.js';
 import { warn } from './errors.js';
-import { cannotJoin } from './receipts/escape.js';
+import { cannotJoin, refusalOf } from './receipts/escape.js';
 import type { Unjoined } from './receipts/execution.js';
 import { watchRequest } from './receipts/frameworks.js';
 import { RECEIPT_HEADER, RESULT_HEADERS } from './receipts/wire.js';
@@ -111,10 +111,10 @@ function applyHead(response: ServerResponse, args: unknown[]): void {
 	}
 }
 
-/** Call it at the start of a response. Returns the one to send instead, if the request has read without joining. */
+/** Call it at the start of a response. Returns the one to send instead, if the request has read without joining, or has had work refused. */
 export function refusedResponse(unjoined: Unjoined, status: number): StoredResponse | undefined {
-	if (status === 401) return undefined; // a login check has answered before the route could join
-	const refusal = cannotJoin(unjoined);
+	if (status !== 401) cannotJoin(unjoined); // else a login check has answered before the route could join
+	const refusal = refusalOf(unjoined);
 	if (refusal) warn(refusal);
 	return refusal && errorResponse(500, 'Refused', refusal.message);
 }
@@ -147,7 +147,8 @@ export function giveEmptyReceipt(response: ServerResponse, unjoined: Unjoined): 
 			if (typeof callback === 'function') process.nextTick(callback);
 			return method === 'write' || response;
 		}
-		const isCut = method === 'end' && sent && !response.writableEnded && unjoined.contradicts(sent);
+		const isCut =
+			(method === 'end' || unjoined.refused) && sent && !response.writableEnded && unjoined.contradicts(sent);
 		return isCut ? response.destroy() : inner[method](...args);
 	}
 

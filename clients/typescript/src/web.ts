@@ -248,7 +248,8 @@ async function respondUnjoined(source: Source, next: Next): Promise<Response> {
 	if (!asked) return passOn(source, next);
 	const unjoined = new Unjoined(asked);
 	const outer = currentUnjoined();
-	if (outer?.superseded) Object.assign(unjoined, { hasRead: outer.hasRead, refused: outer.refused });
+	if (outer?.superseded)
+		Object.assign(unjoined, { hasRead: outer.hasRead, refused: outer.refused, refusal: outer.refusal });
 	let response = (await withScope(unjoined, next)) as Response;
 	if (unjoined.superseded || joined.has(source) || !response?.status) return response;
 	if ('req' in source && source.error !== undefined) noteThrown(asked);

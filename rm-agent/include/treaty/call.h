@@ -117,15 +117,17 @@ TREATY_API int treaty_serve_start(struct treaty *t, enum treaty_route route,
 				  struct treaty_tx **out);
 
 /*
- * Ends the request before its response leaves: puts the receipt or the lock
- * conflict into `response`, and releases `tx`. Give the handler's status, and
+ * Ends the request before its response leaves: puts at most one header, such as
+ * the receipt, into `response`, and releases `tx`. Give the handler's status, and
  * send the one that this returns.
  *
  * A status below 500 gets a receipt, so the caller can commit what the handler
  * has written, even after a 4xx. A success becomes 500 if a local transaction is
  * still open, or the handler has passed over a failure: a lock conflict, a refused
  * statement, a failed registration, or a call without a receipt.
- * treaty_last_error() then says which.
+ * treaty_last_error() then says which. If a public request that owes a receipt
+ * has had work refused, any status becomes 500; send none of the handler's
+ * headers or body then.
  *
  * If your server answers in the handler's place, as with a login page, call
  * treaty_release() instead. That gives no receipt.

@@ -68,7 +68,9 @@ def receipts_of_a_method_that_does_not_join_admit_no_write(p, kind):
     xid, row = p.tc.begin(), new_row(p)
     same(ask(p, "Public", kind, xid, outside(READ)), ("OK", []))
     for step in add(row, 1), catch(add(row, 1)), block(add(row, 1)):
-        same((ask(p, "Public", kind, xid, step)[1], p.value(row)), (None, 0))
+        same((ask(p, "Public", kind, xid, step), p.value(row)), (("INTERNAL", None), 0))
+    # The handler's own error does not leave either.
+    same(ask(p, "Public", kind, xid, catch(add(row, 1)), FAIL), ("INTERNAL", None))
     same((ask(p, "Public", kind, xid, outside(add(row, 1))), p.value(row)), (("OK", []), 1))
 
 

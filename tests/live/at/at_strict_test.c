@@ -478,6 +478,26 @@ static void test_a_public_route_serves_a_transaction_only_behind_a_barrier(
 	must(treaty_close(callee));
 }
 
+/* A login has swallowed the error of its failure counter. */
+static void test_a_refused_write_turns_any_status_into_500(void **state)
+{
+	struct treaty *callee = open_by(treaty_open);
+	struct client c = client_open(callee, LITE);
+	struct headers request = { .n = 0 }, response = { .n = 0 };
+	struct treaty_tx *served;
+
+	(void)state;
+	put_header(&request, "TX-Call", "w0123456789abcdef");
+	must(treaty_serve_start(callee, TREATY_ROUTE_PUBLIC, "POST", "/login",
+				get_header, &request, &served));
+	is_refused(&c, EXEC, DEBIT);
+	assert_int_equal(treaty_serve_end(served, 401, put_header, &response),
+			 500);
+	assert_non_null(get_header(&response, "TX-Refused"));
+	assert_int_equal(client_close(&c), 100);
+	must(treaty_close(callee));
+}
+
 /* ---- the environment ---- */
 
 static int64_t balance_after_a_debit(int (*open)(struct treaty **,
@@ -1073,6 +1093,8 @@ int main(void)
 		cmocka_unit_test(test_a_message_and_its_delivery_may_write),
 		cmocka_unit_test(
 			test_a_public_route_serves_a_transaction_only_behind_a_barrier),
+		cmocka_unit_test(
+			test_a_refused_write_turns_any_status_into_500),
 		cmocka_unit_test(
 			test_both_ways_to_open_obey_the_same_variables),
 		cmocka_unit_test(

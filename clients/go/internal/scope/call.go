@@ -101,18 +101,17 @@ func (c *Call) Check(r Response) ([]string, error) {
 	needsReceipt := c.mayWrite && r.Succeeded
 	refused, thrown := r.Marks.hasMark(RefusedMark, c.Token), r.Marks.hasMark(ThrownMark, c.Token)
 	if refused && c.ReadOnly {
-		s.changeExecution(func(e *Execution) { e.refused = true })
 		err := fmt.Errorf("treaty: %s has refused a write, because %s", c.name, readOnlyRemedy)
 		log.Print(err) // the participant may ignore the error
-		return nil, err
+		return nil, s.noteRefusal(err)
 	} else if refused {
-		err := fmt.Errorf("treaty: %s has refused a read, because its route does not join the transaction;"+
-			" let that route join, or call it with treaty.Outside(ctx) if a row that is then rolled back does no harm."+
+		err := fmt.Errorf("treaty: %s has refused a read or write, because its route does not join the transaction;"+
+			" let that route join, or call it with treaty.Outside(ctx) if a rollback may miss its work."+
 			" A login check's read counts too, also before a 403 or 404", c.name)
 		if needsReceipt {
 			err = c.failScope(err)
 		}
-		return nil, err
+		return nil, s.noteRefusal(err)
 	}
 	if token, keys := ParseReceipt(strings.Join(r.Receipts, ", ")); token == c.Token {
 		return keys, nil

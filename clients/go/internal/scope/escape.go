@@ -24,9 +24,8 @@ func (s *Scope) RefuseLocalWork(work string) error {
 	} else if s.IsReadOnly() {
 		return s.refuseForParticipant(work)
 	}
-	s.changeExecution(func(e *Execution) { e.attempted = true })
-	return refuse(work, s.Execution.route+" was called in a global transaction, but does not join it;"+
-		" let the route join, as with treaty.RequireXID, or use treaty.Outside(ctx) for work that no rollback undoes")
+	return s.noteRefusal(refuse(work, s.Execution.route+" was called in a global transaction, but does not join it;"+
+		" let the route join, as with treaty.RequireXID, or use treaty.Outside(ctx) for work that no rollback undoes"))
 }
 
 // RefuseIndependentCall applies the rules for a call that takes effect whatever the outcome of the work around it.

@@ -60,8 +60,9 @@ type Execution struct {
 	withheld    bool
 	delegated   bool
 	thrown      bool
-	refused     bool // see RefusedMark
-	hasRead     bool // a table, without having joined
+	refusal     error // why a 500 with RefusedMark replaces the handler's response
+	innerJoins  bool  // so no refusal of its own counts
+	hasRead     bool  // a table, without having joined
 	cannotJoin  bool
 }
 
@@ -95,12 +96,16 @@ func (s *Scope) changeExecution(change func(*Execution)) {
 func (s *Scope) Withhold() { s.changeExecution(func(e *Execution) { e.withheld = true }) }
 
 // Delegate records that an inner middleware runs the handler, so the scope gives a receipt only if that does.
-func (s *Scope) Delegate() { s.changeExecution(func(e *Execution) { e.delegated = true }) }
+func (s *Scope) Delegate() {
+	s.changeExecution(func(e *Execution) { e.delegated, e.innerJoins = true, true })
+}
 
 // DelegateTo is Delegate for a new scope. Unless that joins, it takes over the earlier reads.
 func (s *Scope) DelegateTo(inner *Scope) {
-	s.Delegate()
-	s.changeExecution(func(e *Execution) { inner.Execution.hasRead = e.hasRead && inner.XID == "" })
+	s.changeExecution(func(e *Execution) {
+		e.delegated, e.innerJoins = true, inner.XID != ""
+		inner.Execution.hasRead = e.hasRead && inner.XID == ""
+	})
 }
 
 // Effect is something that an execution may have left in its transaction. It counts unless it is undone.
@@ -190,7 +195,7 @@ func (s *Scope) Receipt(status int, inner string) string {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	escaped := s.XID == "" && e.attempted && !e.delegated
-	marked := e.thrown || e.refused || s.declined != nil
+	marked := e.thrown || e.isRefused() || s.declined != nil
 	failed := s.lost != nil || s.dropped != nil || s.calleeConflict || len(s.conflicts) > 0
 	if status >= http.StatusInternalServerError || e.withheld || escaped || marked || failed {
 		return ""

@@ -9,7 +9,7 @@ import (
 const (
 	ReadOnlyMark = "TX-Read-Only" // on a participant's request
 	ThrownMark   = "TX-Thrown"    // on the response of an error handler
-	RefusedMark  = "TX-Refused"   // on the response after a refused read, or a participant's refused write
+	RefusedMark  = "TX-Refused"   // on the response after a refused read or write
 )
 
 const readOnlyRemedy = "a participant can run again, and its barrier cannot undo another service's write;" +
@@ -42,7 +42,7 @@ func (s *Scope) Mark(inner Headers) string {
 		inner = nil
 	}
 	switch {
-	case e.refused || inner.hasMark(RefusedMark, e.Token):
+	case e.isRefused() || inner.hasMark(RefusedMark, e.Token):
 		return RefusedMark
 	case conflict || inner != nil && len(inner("TX-Conflict")) > 0:
 		return ""
@@ -50,6 +50,26 @@ func (s *Scope) Mark(inner Headers) string {
 		return ThrownMark
 	}
 	return ""
+}
+
+func (e *Execution) isRefused() bool { return e.refusal != nil && !e.innerJoins }
+
+// Refusal returns the error that must replace the handler's response, whatever its status, or nil.
+func (s *Scope) Refusal() (err error) {
+	s.changeExecution(func(e *Execution) {
+		if e.isRefused() {
+			err = e.refusal
+		}
+	})
+	return err
+}
+
+// noteRefusal records err for Refusal if the scope is an execution that does not join, and returns it.
+func (s *Scope) noteRefusal(err error) error {
+	if s.XID == "" {
+		s.changeExecution(func(e *Execution) { e.refusal = err })
+	}
+	return err
 }
 
 // CannotJoin records that the request will not join any more. It returns the refusal of the reads until then, once.
@@ -82,17 +102,15 @@ func (s *Scope) refuseRead(queries []string) error {
 }
 
 func (s *Scope) refuseUnjoinedRead() error {
-	s.changeExecution(func(e *Execution) { e.refused = true })
-	return refuse("a read", s.Execution.route+" was called in a global transaction, but does not join it,"+
-		" so it can return a row that is then rolled back; let the route join, as with treaty.Middleware, or use treaty.Outside(ctx) if such a row does no harm")
+	return s.noteRefusal(refuse("a read", s.Execution.route+" was called in a global transaction, but does not join it,"+
+		" so it can return a row that is then rolled back; let the route join, as with treaty.Middleware, or use treaty.Outside(ctx) if such a row does no harm"))
 }
 
 // IsReadOnly reports whether the scope serves a participant's call.
 func (s *Scope) IsReadOnly() bool { return s.XID == "" && s.Execution != nil && s.Execution.readOnly }
 
 func (s *Scope) refuseForParticipant(work string) error {
-	s.changeExecution(func(e *Execution) { e.refused = true })
-	return refuse(work, "a participant has called "+s.Execution.route+"; "+readOnlyRemedy)
+	return s.noteRefusal(refuse(work, "a participant has called "+s.Execution.route+"; "+readOnlyRemedy))
 }
 
 // tablelessCall matches the functions with which pools and ORMs test or set up a connection.

@@ -54,11 +54,11 @@ def marked_answer(binding: Binding, answer: Answer) -> Answer:
 
 
 def refuse_success(binding: Binding, why: str) -> Answer:
-    """The response that replaces a success. The request's further writes are refused."""
+    """The response that replaces a success, or any response after a refusal. The request's further writes are refused."""
     binding.ended = True
     message = f"the request{f' of {binding.xid}' if binding.xid else ''} failed, because {why}"
     log.error("%s", message)
-    return marked_answer(binding, error_answer(500, "Unfinished", message))
+    return marked_answer(binding, error_answer(500, "Refused" if binding.refusal else "Unfinished", message))
 
 
 def exception_answer(binding: Binding, error: Exception) -> Answer:

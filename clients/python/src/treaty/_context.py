@@ -110,7 +110,7 @@ class Execution:
     has_attempted: bool = False  # a write, a branch or a message
     has_escaped: bool = False  # it has attempted work without joining
     has_thrown: bool = False  # a response without a receipt then has TX-Thrown
-    refusal: str | None = None  # why the response has TX-Refused
+    refusal: str | None = None  # why a 500 with TX-Refused replaces the handler's response
     is_withheld: bool = False  # it gives no receipt
     has_ended: bool = False
     effects: set[object] = field(default_factory=set)  # the work that may have left something in the transaction
@@ -152,7 +152,8 @@ class Binding:
        - `decline`: a callee has thrown. An execution's response still passes, with TX-Thrown.
        - `callee_conflicted`, for good.
        - `conflicts`, and a request's `dropped`, until the same statement succeeds.
-       - An execution's `has_escaped`, `refusal` and `is_withheld`, which cost only the receipt.
+       - An execution's `refusal`, which replaces an error response too.
+       - An execution's `has_escaped` and `is_withheld`, which cost only the receipt.
     3. Its code returns. A block or an RPC sets `closing`, and waits for `calls`.
     4. `ended` refuses further work. unfinished() decides between success and failure,
        and lacks_result() whether a success has a receipt.
@@ -260,8 +261,12 @@ class Binding:
             self.conflict_row = conflict_row(error) or self.conflict_row
         if self.xid and self.kind is not ScopeKind.BLOCK and is_conflict(error):
             self.conflicted = True
-        if self.execution and self.is_read_only and is_refusal(error):  # a write inside a function
-            self.execution.refusal = "the database has refused a write for a participant's call"
+        if self.execution and not self.xid and not self.refusal and is_refusal(error):  # a write inside a function
+            self.execution.refusal = "the database has refused a write " + (
+                "for a participant's call"
+                if self.is_read_only
+                else "on a route that does not join; let that route join, or use treaty.outside()"
+            )
         if failure_key(error) in self.conflicts:
             return
         if self.xid and self.kind is ScopeKind.REQUEST and (is_conflict(error) or is_refusal(error)):
@@ -312,6 +317,8 @@ class Binding:
 
         The check at the start of a stream is not final: that stream may relay a callee's.
         """
+        if self.refusal:
+            return self.refusal
         if final and self.streams:
             return "the response of a call to a service was cut or has not ended; read it to its end"
         for subject in self.calls.copy().values():

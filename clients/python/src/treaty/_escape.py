@@ -27,15 +27,13 @@ def check_unjoined_read(execution: Execution) -> None:
 
 def check_unjoined(binding: Binding, subject: str) -> None:
     if (execution := binding.execution) and not binding.xid:
-        execution.has_escaped = True
-        if execution.is_read_only:
-            execution.refusal = f"a participant has called {execution.resource}: {PARTICIPANT_REMEDY}"
-            raise _refusal(subject, execution.refusal)
-        raise _refusal(
-            subject,
-            f"{execution.resource} does not join its caller's global transaction, so a rollback would not undo it;"
-            " let that route join, or use treaty.outside()",
+        execution.refusal = (
+            f"a participant has called {execution.resource}: {PARTICIPANT_REMEDY}"
+            if execution.is_read_only
+            else f"{execution.resource} does not join its caller's global transaction, so a rollback would not undo"
+            " its work; let that route join, or use treaty.outside()"
         )
+        raise _refusal(subject, execution.refusal)
 
 
 def check_beside_barrier(binding: Binding, subject: str) -> None:

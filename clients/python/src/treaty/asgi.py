@@ -201,8 +201,8 @@ class _HeldResponse:
                 why = self._awaited or self._unfinished(final=self._complete)
                 if not why or self._status >= 400 and not self._binding.execution:
                     await self._release()
-                elif time.monotonic() >= deadline:
-                    await self._refuse(why)
+                elif self._binding.refusal or time.monotonic() >= deadline:
+                    await self._refuse(self._binding.refusal or why)
 
     def _take(self) -> list[Event]:
         if self._timer and self._timer is not asyncio.current_task():
@@ -219,7 +219,7 @@ class _HeldResponse:
 
     async def _refuse(self, why: str) -> None:
         await end_execution(self._binding, AsyncIO(), failed=True)
-        if self._status >= 400:
+        if self._status >= 400 and not self._binding.refusal:
             return await self._release()
         self._take()
         self._refused = True
@@ -251,6 +251,7 @@ class _HeldResponse:
             raise
         finally:
             async with self._lock:
+                why = self._binding.refusal or why
                 if self._held:
                     await (self._refuse(why) if why else self._release())
                 await end_execution(self._binding, AsyncIO(), failed=True)  # unless the response has ended whole

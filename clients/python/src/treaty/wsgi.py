@@ -132,7 +132,7 @@ class _HeldResponse:
         return self._held.append
 
     def _unfinished(self, final: bool = True) -> str | None:
-        return self._binding.unfinished(final) if self._status < "400" else None
+        return self._binding.unfinished(final) if self._status < "400" else self._binding.refusal
 
     def _send_start(self) -> None:
         if not self._started:

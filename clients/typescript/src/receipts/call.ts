@@ -4,7 +4,7 @@ import { CONFLICT_HEADER } from '../conflict.js';
 import { currentPlace, currentScope, currentUnjoined, currentXid } from '../context.js';
 import { ConflictError, RejectedError, RolledBackError, warn, warnOnce } from '../errors.js';
 import { inTestMode } from '../testing/stand-in.js';
-import { unboundCallRefusal } from './escape.js';
+import { noteRefusal, unboundCallRefusal } from './escape.js';
 import { noteThrown } from './execution.js';
 import * as wire from './wire.js';
 
@@ -57,17 +57,17 @@ export class ServiceCall {
 		}
 		const isRefused = headers.get(wire.REFUSED_HEADER) === token;
 		if (isRefused && this.readOnly) {
-			if (this.#unjoined) this.#unjoined.refused = true;
 			const why = `${this.#name} has refused a write, because ${wire.READ_ONLY_ADVICE}`;
 			warn(why); // the participant may ignore the error
-			throw new RejectedError(why, { code: 'would_escape' });
+			throw noteRefusal(this.#unjoined, new RejectedError(why, { code: 'would_escape' }));
 		}
 		if (isRefused) {
 			const why =
-				`${this.#name} has refused a read: its route does not join the transaction; ` +
-				'make that route join, or call it in outside() if a row that is then rolled back does no harm. ' +
+				`${this.#name} has refused a read or write: its route does not join the transaction; ` +
+				'make that route join, or call it in outside() if a rollback may miss its work. ' +
 				"A login check's read counts too, also before a 403 or 404";
-			throw needsReceipt ? await this.#failScope(why) : new RejectedError(why, { xid, code: 'would_escape' });
+			const error = needsReceipt ? await this.#failScope(why) : new RejectedError(why, { xid, code: 'would_escape' });
+			throw noteRefusal(this.#unjoined, error);
 		}
 		const receipt = wire.parseReceipt(headers.get(wire.RECEIPT_HEADER));
 		if (receipt?.token === token) return xid === undefined ? [] : receipt.keys;

@@ -8,20 +8,30 @@ function refuse(work: string, why: string): Error {
 	return new RejectedError(`${work} is refused, because ${why}`, { xid: currentXid(), code: 'would_escape' });
 }
 
+/** Keeps the handler's response from leaving, because it may swallow the error. Returns that error. */
+export function noteRefusal(place: Unjoined | undefined, refusal: Error): Error {
+	if (place) Object.assign(place, { refused: true, refusal });
+	return refusal;
+}
+
+/** Returns what must replace the response, whatever its status, if the request has had work refused. */
+export function refusalOf(place: Unjoined): Error | undefined {
+	if (!place.refused) return undefined;
+	return place.refusal ?? refuse('its work', `${place.request.route} does not join its caller's transaction`);
+}
+
 /** Returns the refusal of a write or a block on a route that does not join, or beside a barrier's transaction. */
 export function placeRefusal(place: Place, work: string): Error {
 	if (place.kind === 'barrier') {
 		const why = `it would not roll back with the barrier's transaction for ${place.gid}; use the barrier's connection, or outside()`;
 		return refuse(work, why);
 	}
-	place.escaped = true;
 	if (place.request.readOnly) {
-		place.refused = true;
 		const message = `${work} is refused, because a participant has called ${place.request.route}; ${READ_ONLY_ADVICE}`;
-		return new RejectedError(message, { code: 'would_escape' });
+		return noteRefusal(place, new RejectedError(message, { code: 'would_escape' }));
 	}
 	const why = `${place.request.route} does not join its caller's transaction; make the route join and pass the xid on, or use outside()`;
-	return refuse(work, why);
+	return noteRefusal(place, refuse(work, why));
 }
 
 /** Returns the refusal of a read for a caller that is in a transaction. While the request may still join, it only notes the read. */
@@ -31,8 +41,7 @@ export function readRefusal(place: Unjoined): Error | undefined {
 	const why =
 		`${place.request.route} does not join its caller's transaction, so it can return a row that is then rolled back; ` +
 		'make the route join, or use outside() if such a row does no harm';
-	place.refused = true;
-	return refuse('a read', why);
+	return noteRefusal(place, refuse('a read', why));
 }
 
 /** Records that the request will not join any more. Returns the refusal of its reads until then, once. */

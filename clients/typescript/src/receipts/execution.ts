@@ -66,8 +66,10 @@ export class Unjoined {
 	stage: 'may join' | 'cannot join' | 'responded' = 'may join';
 	/** It has read a table for a caller that is in a transaction. */
 	hasRead = false;
-	/** It has refused such a read, or a participant's write. */
+	/** It or a callee has refused such a read, or a write. A copy of 0.9.0 sets only this. */
 	refused = false;
+	/** The reason, which a 500 reports in place of the handler's response. */
+	refusal: Error | undefined;
 	readonly compat = COMPAT_FOR_COPIES;
 
 	constructor(readonly request: AskedRequest) {}

@@ -7,6 +7,7 @@ import { warn } from '../errors.js';
 import { conclude, HOLD_MS } from '../hold.js';
 import { readXid } from '../propagation.js';
 import { ServiceCall } from '../receipts/call.js';
+import { refusalOf } from '../receipts/escape.js';
 import { AskedRequest, Unjoined } from '../receipts/execution.js';
 import { CALL_HEADER, listNoReceipts, READ_ONLY_HEADER, RESULT_HEADERS } from '../receipts/wire.js';
 import { Scope } from '../scope.js';
@@ -158,6 +159,7 @@ class IncomingCall extends grpc.ServerInterceptingCall {
 		// A single reply reports success.
 		if (this.#scope?.kind === 'request' && !this.method.responseStream) this.#scope.closed = true;
 		this.#sender = currentScope();
+		if (this.#scope?.kind === 'unjoined' && this.#scope.refused) return withScope(this.#scope, callback);
 		super.sendMessage(message, () => withScope(this.#scope, callback));
 	}
 
@@ -167,6 +169,11 @@ class IncomingCall extends grpc.ServerInterceptingCall {
 		if (!scope) return super.sendStatus(status);
 		if (scope.kind === 'unjoined') {
 			scope.stage = 'responded';
+			const refusal = refusalOf(scope);
+			if (refusal) {
+				warn(refusal);
+				status = { code: grpc.status.INTERNAL, details: refusal.message };
+			}
 			return this.#send(status, scope.headers(httpStatus(status.code)));
 		}
 		if (status.code !== grpc.status.OK) return this.#fail(scope, status);

@@ -71,16 +71,17 @@ class Outgoing:
             return None
         if self._is_read_only:
             why = f"{self._name} has refused a write: {PARTICIPANT_REMEDY}"
-            if self.binding.execution:
-                self.binding.execution.refusal = why
-            else:  # nothing else remains of it, if the participant's code swallows the error
-                log.warning("%s", why)
-            return why
-        return (
-            f"{self._name} has refused a read: that route does not join, so it may read a value that is then rolled"
-            " back; let it join, or make the call in treaty.outside() if such a value does no harm."
-            " A login check's read counts too, also before a 403 or 404"
-        )
+        else:
+            why = (
+                f"{self._name} has refused a read or write: that route does not join, so a rollback would miss its"
+                " work; let it join, or make the call in treaty.outside() if that does no harm."
+                " A login check's read counts too, also before a 403 or 404"
+            )
+        if self.binding.execution and not self.binding.xid:
+            self.binding.execution.refusal = why
+        elif self._is_read_only:  # nothing else remains of it, if the participant's code swallows the error
+            log.warning("%s", why)
+        return why
 
     async def check(self, io: AsyncIO, headers: Mapping[str, str], success: str | None, cause: str = "") -> None:
         """Raises for a refusal, or a success without its receipt. `success` is the status of a success, or None."""

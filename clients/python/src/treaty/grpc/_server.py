@@ -92,6 +92,10 @@ class _Incoming:
             raise
         finally:
             await end_execution(self._binding, io)
+            if refusal := self._binding.refusal:  # the handler's own status must not leave either
+                log.error("a call failed, because %s", refusal)
+                joined.set_trailing_metadata(())
+                joined.deferred_abort = grpc.StatusCode.INTERNAL, refusal
             joined.mark()
             if joined.deferred_abort and inspect.isawaitable(sent := context.abort(*joined.deferred_abort)):
                 await sent
@@ -135,7 +139,7 @@ class _Incoming:
             bound = copy_context()
         with BlockingContext(self._serving(context, BlockingIO())) as context:
             for response in iterate_in(bound, bound.run(self._handler, request, context)):
-                if response is None:  # gRPC would end the stream with OK
+                if response is None or self._binding.refusal:  # after None, gRPC would end the stream with OK
                     break
                 yield response
             self._settle(context)
@@ -156,7 +160,7 @@ class _Incoming:
                     with use(binding):
                         response = await anext(responses, end)
                         binding = current_binding()  # the handler may yield inside a block of its own
-                    if response is end:
+                    if response is end or self._binding.refusal:
                         break
                     yield response
             finally:

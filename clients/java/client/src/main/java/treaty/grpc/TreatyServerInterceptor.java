@@ -183,9 +183,7 @@ public final class TreatyServerInterceptor implements ServerInterceptor {
                 scope.note(error);
                 scope.receipts().end();
                 if (scope.receipts().isRefused() && !(error instanceof Error)) {
-                    String why = scope.receipts().route() + " has refused a read or write";
-                    Coordinator.LOG.log(Level.WARNING, why, error);
-                    answer(Status.UNKNOWN.withDescription(why + "; see the service's log").withCause(error), new Metadata());
+                    answer(Status.INTERNAL.withCause(error), new Metadata());
                     return;
                 } else if (!scope.hasConflict() || error instanceof Error) {
                     answered.set(true); // by gRPC, or by an earlier interceptor
@@ -200,6 +198,13 @@ public final class TreatyServerInterceptor implements ServerInterceptor {
                 if (work != null) {
                     work.finish(null);
                 }
+            }
+        }
+
+        @Override
+        public void sendMessage(R message) {
+            if (!scope.receipts().isRefused()) {
+                super.sendMessage(message);
             }
         }
 
@@ -235,7 +240,14 @@ public final class TreatyServerInterceptor implements ServerInterceptor {
         }
 
         private void answer(Status status, Metadata trailers) {
+            String refusal = scope.receipts().refusal();
             if (answered.getAndSet(true)) {
+                return;
+            } else if (refusal != null) { // the handler's own status must not leave either
+                Coordinator.LOG.log(Level.WARNING, refusal, status.getCause());
+                Metadata marks = new Metadata();
+                scope.receipts().setMark((name, token) -> Keys.set(marks, Keys.of(name), token));
+                super.close(Status.INTERNAL.withDescription(refusal), marks);
                 return;
             }
             if ((!status.isOk() || scope.receipts().isAsked()) && scope.hasConflict()) {

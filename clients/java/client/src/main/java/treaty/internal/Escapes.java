@@ -55,27 +55,23 @@ public final class Escapes {
 
     private static void checkUnjoined(Scope scope, String work) {
         if (scope.isReadOnly()) {
-            scope.receipts().markRefused();
-            throw new RejectedException(work + " is refused, because a participant has called " + scope.receipts().route()
-                    + ": " + PARTICIPANT_REMEDY + ". Work that may repeat, such as an audit log, needs @Outside here",
-                    null, null, null);
+            throw scope.receipts().markRefused(refusal(scope, work, "a participant has called " + scope.receipts().route()
+                    + ": " + PARTICIPANT_REMEDY + ". Work that may repeat, such as an audit log, needs @Outside here"));
         } else if (scope.isUnjoined()) {
-            scope.receipts().withhold();
-            throw refusal(scope, work, scope.receipts().route() + " does not join"
+            throw scope.receipts().markRefused(refusal(scope, work, scope.receipts().route() + " does not join"
                     + " its caller's transaction; add @JoinsTransaction here and on any route in between (for gRPC,"
                     + " list the method), or use Treaty.outside for work that a rollback should leave, as @Outside"
-                    + " on an audit log's method");
+                    + " on an audit log's method"));
         }
     }
 
     /** Checks a statement that can read a table. After the response, its rows cannot reach the caller. */
     public static void checkRead(Scope scope) {
         if (scope.ignoresXid() && !scope.hasEnded()) {
-            scope.receipts().markRefused();
-            throw refusal(scope, "a read", scope.receipts().route() + " does not join"
+            throw scope.receipts().markRefused(refusal(scope, "a read", scope.receipts().route() + " does not join"
                     + " its caller's transaction, which could commit a value that is then rolled back; add"
                     + " @JoinsTransaction(required = false) (for gRPC, mayJoin), or use @Outside or Treaty.outside if an"
-                    + " undecided value does no harm");
+                    + " undecided value does no harm"));
         }
     }
 

@@ -77,7 +77,7 @@ public final class OutgoingCall {
         if (token == null) {
             return null;
         } else if (token.equals(header.apply(Http.REFUSED_HEADER))) {
-            return refused(success);
+            return scope.receipts().markRefused(refused(success));
         }
         List<String> found = Receipts.keysOf(header.apply(Http.RECEIPT_HEADER), token);
         if (found != null) {
@@ -104,13 +104,12 @@ public final class OutgoingCall {
 
     private TreatyException refused(boolean success) {
         if (readOnly) {
-            scope.receipts().markRefused();
             String refusal = name + " is refused, because it writes: " + Escapes.PARTICIPANT_REMEDY;
             Coordinator.LOG.log(Level.WARNING, refusal); // a fallback may hide the error
             return new RejectedException(refusal, null, null, null);
         }
-        String text = name + " is refused: its route reads, but does not join the transaction. Let it join (in Spring,"
-                + " @JoinsTransaction(required = false)), or call it in Treaty.outside if an undecided value does no harm."
+        String text = name + " is refused: its route writes or reads, but does not join the transaction. Let it join (in"
+                + " Spring, @JoinsTransaction(required = false)), or call it in Treaty.outside if a rollback may miss its work."
                 + " A login check's read counts too, also before a 403 or 404";
         return success && mayWrite ? fail(text) : new RejectedException(text, scope.xid(), null, null);
     }

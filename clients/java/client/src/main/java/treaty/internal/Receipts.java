@@ -35,7 +35,7 @@ public final class Receipts {
     private volatile boolean attempted;
     private volatile boolean withheld;
     private volatile boolean thrown;
-    private volatile boolean refused;
+    private volatile String refusal;
 
     /** Is held during requests about the own key, so that no write overtakes its opening or follows its withdrawal. */
     private final ReentrantLock lock = new ReentrantLock();
@@ -96,14 +96,22 @@ public final class Receipts {
         thrown = true;
     }
 
-    /** Records a refusal that must fail the call, whatever the handler answers. */
-    void markRefused() {
-        withheld = true;
-        refused = true;
+    /** Records a refusal that must replace whatever the handler answers, if the execution does not join. Returns it. */
+    <E extends TreatyException> E markRefused(E error) {
+        if (scope.isUnjoined()) {
+            withheld = true;
+            refusal = error.getMessage();
+        }
+        return error;
     }
 
     public boolean isRefused() {
-        return token != null && refused;
+        return refusal != null;
+    }
+
+    /** Returns the refusal's text, which has no value of a row, or null. */
+    public String refusal() {
+        return refusal;
     }
 
     /** Sets the response's TX-Refused or TX-Thrown, if one is due. */

@@ -36,12 +36,13 @@ final class Attachments {
         return header.toLowerCase(Locale.ROOT);
     }
 
-    /** Adds the execution's tx-thrown or tx-refused. A refusal replaces any exception, as a conflict does. */
+    /** Adds the execution's tx-thrown or tx-refused. A refusal replaces any result or exception. */
     static void mark(Result response, String method, Scope scope) {
         scope.receipts().setMark((header, token) -> response.setAttachment(nameOf(header), token));
-        if (scope.receipts().isRefused() && response.hasException()) {
+        if (scope.receipts().isRefused()) {
             String why = method + " has refused a read or write";
-            Coordinator.LOG.log(Level.WARNING, why, response.getException());
+            Coordinator.LOG.log(Level.WARNING, why + ": " + scope.receipts().refusal(), response.getException());
+            response.setValue(null);
             response.setException(new IllegalStateException(why + "; see the service's log. " + REFUSED + "="
                     + response.getAttachment(REFUSED)));
         }

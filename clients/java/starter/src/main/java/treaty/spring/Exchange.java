@@ -242,6 +242,17 @@ final class Exchange {
             return;
         }
         response.drain();
+        String refusal = scope.receipts().refusal();
+        if (refusal != null) { // the handler may have swallowed it, as a login does with its failure counter's
+            endWithoutReceipt();
+            Coordinator.LOG.log(Level.ERROR, refusal);
+            if (wire.isCommitted()) {
+                throw new IOException(refusal + "; its response is cut");
+            }
+            wire.reset();
+            send(wire, marked(scope, 500, "Refused", refusal));
+            return;
+        }
         Scope.Problem problem = status < 400 ? response.settle() : null;
         if (status >= 500 || status >= 400 && threw) {
             endWithoutReceipt();

@@ -169,7 +169,9 @@ final class HeldResponse extends HttpServletResponseWrapper {
     }
 
     private void append(byte[] bytes, int offset, int length) throws IOException {
-        if (phase == Phase.HOLDING && held.size() + length > Exchange.BYTES_MAX) {
+        if (phase != Phase.LEFT_TO_CONTAINER && scope.receipts().isRefused()) {
+            return; // the exchange replaces the response, or cuts it
+        } else if (phase == Phase.HOLDING && held.size() + length > Exchange.BYTES_MAX) {
             problem = whole || getStatus() >= SC_BAD_REQUEST ? null : settle(Exchange.HOLD_TIME, false);
             if (whole || problem != null) {
                 phase = whole ? Phase.TOO_LARGE : Phase.FAILED;
@@ -193,6 +195,7 @@ final class HeldResponse extends HttpServletResponseWrapper {
 
     private void flushBody() throws IOException {
         if (phase == Phase.HOLDING && !whole && !ignoresFlushes && (!asked || hasSuccessBody())
+                && !scope.receipts().isRefused()
                 && (getStatus() >= SC_BAD_REQUEST || settle(Duration.ZERO, false) == null)) {
             startStream();
         }
@@ -208,7 +211,9 @@ final class HeldResponse extends HttpServletResponseWrapper {
 
     @Override
     public void sendError(int status, String message) throws IOException {
-        if (scope != null) {
+        if (phase == Phase.HOLDING && scope.receipts().isRefused()) {
+            return; // the exchange answers in its place
+        } else if (scope != null) {
             abandon();
         }
         super.sendError(status, message);

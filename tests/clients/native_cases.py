@@ -12,7 +12,9 @@ from read_cases import Row
 from world import NATIVE, native_library, until
 
 # After a quote, a package only asks whether the function exists.
-PROBE = re.compile(r"EXPLAIN|(?<!')treaty_at\.(?:(?:before|after)_(?:read|text)|compile_text|wait_for_locked_rows)\(")
+PROBE = re.compile(
+    r"EXPLAIN|(?<!')treaty_at\.(?:(?:before|after)_(?:read|text|statement)|explain|parameter_types|compile_text|wait_for_locked_rows)\("
+)
 
 
 def switch(s: Service, is_on: bool) -> None:

@@ -22,7 +22,9 @@ from variant import native_library
 SCHEMA = """CREATE TABLE item (id int PRIMARY KEY, n int); INSERT INTO item VALUES (1, 1), (2, 2), (3, 3);
 CREATE TABLE card (id int PRIMARY KEY, code int UNIQUE, n int CHECK (n >= 0),
                    late int UNIQUE DEFERRABLE INITIALLY DEFERRED)"""
-PROBE = re.compile(r"EXPLAIN|treaty_at\.(?:before_read|after_read|wait_for_locked_rows|note_locking|reads_wait)\(")
+PROBE = re.compile(
+    r"EXPLAIN|treaty_at\.(?:before_read|before_statement|after_read|wait_for_locked_rows|note_locking|reads_wait)\("
+)
 LOCK = "SELECT n FROM item WHERE id = {} FOR UPDATE"
 
 

@@ -442,10 +442,6 @@ class AsyncpgLink(Link):
         # A header of 19 bytes, the number of fields in 2, the length in 4, the value, and a trailer of 2.
         return data[25:-2].decode() or None
 
-    async def test(self, condition: str) -> bool:
-        """pg_stat_statements would keep the literals of value()'s COPY."""
-        return bool(self._run(lambda raw: raw.execute("SELECT WHERE " + condition)) == "SELECT 1")
-
     async def begin(self, sql: str, wraps: bool) -> bool:
         if not wraps and self.status() is Status.IDLE:
             self._run(lambda _: self._adapter._start_transaction())

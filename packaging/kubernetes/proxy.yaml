@@ -8,7 +8,8 @@ data:
   TREATY_PROXY_LISTEN: postgresql://127.0.0.1:6432
   TREATY_PROXY_DATABASE: postgresql://treaty@db/orders
   TREATY_PROXY_PASSWORD_FILE: /run/treaty/database/password
-  TREATY_PROXY_COORDINATOR: tcp://treaty-0.treaty-nodes:7090 # in a cluster, list every node
+  TREATY_PROXY_COORDINATOR: tls://treaty-0.treaty-nodes:7090 # in a cluster, list every node
+  TREATY_PROXY_COORDINATOR_CA_FILE: /run/treaty/ca/ca.crt
   TREATY_PROXY_APPLICATION: order
   TREATY_PROXY_KEY_FILE: /run/treaty/key/order.key
   TREATY_PROXY_METRICS_LISTEN: ":7093" # the kubelet probes the pod's address
@@ -55,18 +56,23 @@ spec:
           volumeMounts: # without subPath, which would hide a changed Secret
             - {name: database, mountPath: /run/treaty/database, readOnly: true}
             - {name: key, mountPath: /run/treaty/key, readOnly: true}
+            - {name: ca, mountPath: /run/treaty/ca, readOnly: true}
       containers:
         - name: order
           image: REGISTRY/order
           env:
             - {name: DATABASE_URL, value: "postgresql://order@127.0.0.1:6432/orders"}
-            - {name: TREATY_COORDINATOR_URL, value: "http://treaty:7091"}
+            - {name: TREATY_COORDINATOR_URL, value: "https://treaty:7091"}
+            - {name: TREATY_CA_FILE, value: /run/treaty/ca/ca.crt}
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+          volumeMounts: [{name: ca, mountPath: /run/treaty/ca, readOnly: true}]
       volumes:
         - name: database
           secret: {secretName: order-database}
         - name: key
           secret: {secretName: treaty-credentials, items: [{key: order.key, path: order.key}]}
+        - name: ca
+          configMap: {name: treaty-ca}
 ---
 # Runs phase two while the service has no pod. It gets no clients.
 apiVersion: apps/v1
@@ -111,8 +117,11 @@ spec:
           volumeMounts:
             - {name: database, mountPath: /run/treaty/database, readOnly: true}
             - {name: key, mountPath: /run/treaty/key, readOnly: true}
+            - {name: ca, mountPath: /run/treaty/ca, readOnly: true}
       volumes:
         - name: database
           secret: {secretName: order-database}
         - name: key
           secret: {secretName: treaty-credentials, items: [{key: order.key, path: order.key}]}
+        - name: ca
+          configMap: {name: treaty-ca}

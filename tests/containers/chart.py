@@ -11,18 +11,19 @@ from libraries import yaml  # noqa: E402
 CHART = ROOT / "packaging/helm/treaty"
 RECIPE = ROOT / "packaging/kubernetes/proxy.yaml"
 RELEASE, NAMESPACE = "treaty", "shop"
+RELEASED = "a720dfe4"  # 0.9.0
 
 
 def tool(name):
     return Path(output(ROOT / "scripts/conda", "prefix", "helm"), "bin", name)
 
 
-def helm_command(*verb):
+def helm_command(*verb, chart=CHART):
     """It reads the values from standard input."""
     return [
         tool("helm"),
         *verb,
-        CHART,
+        chart,
         "--namespace",
         NAMESPACE,
         "--values=-",
@@ -30,9 +31,16 @@ def helm_command(*verb):
     ]
 
 
-def render(values):
-    text = output(*helm_command("template", RELEASE), input=yaml.safe_dump(values))
+def render(values, chart=CHART):
+    text = output(*helm_command("template", RELEASE, chart=chart), input=yaml.safe_dump(values))
     return [manifest for manifest in yaml.safe_load_all(text) if manifest]
+
+
+def released_chart(folder):
+    """Unpacks the last release's chart below the folder."""
+    path = CHART.relative_to(ROOT)
+    output("sh", "-ec", 'git -C "$0" archive "$1" "$2" | tar -x -C "$3"', ROOT, RELEASED, path, folder)
+    return folder / path
 
 
 def of_kind(manifests, kind):

@@ -157,6 +157,10 @@ class Pod:
     def port(self, name):
         return next(port["containerPort"] for port in self.container["ports"] if port["name"] == name)
 
+    def scheme(self):
+        probe = self.container.get("startupProbe") or self.container["readinessProbe"]
+        return probe["httpGet"].get("scheme", "HTTP").lower()
+
     def passes(self, kind):
         probe = self.container[kind]
         request = probe["httpGet"]
@@ -200,6 +204,26 @@ class Release:
 
     def __init__(self, network, folder, manifests, secrets, program):
         self.network, self.folder, self.files = network, folder, folder / "files"
+        self.write_files(manifests, secrets)
+        [self.set] = of_kind(manifests, "StatefulSet")
+        check("the pods start together", self.set["spec"]["podManagementPolicy"] == "Parallel")
+        self.pods = [self.create_pod(n, program) for n in range(self.set["spec"]["replicas"])]
+        self.proxies = []
+        for pod in self.pods:
+            pod.wait_for("startupProbe")
+        self.replace_proxies(manifests)
+
+    def replace_proxies(self, manifests):
+        for pod in self.proxies:
+            pod.delete()
+        self.proxies = [
+            Pod(self, "haproxy", "haproxy", manifest["spec"]["template"]["spec"], Path(shutil.which("haproxy")))
+            for manifest in of_kind(manifests, "Deployment")
+        ]
+        for pod in self.proxies:
+            pod.wait_for("readinessProbe")
+
+    def write_files(self, manifests, secrets):
         for manifest in of_kind(manifests, "Secret") + of_kind(manifests, "ConfigMap"):
             decode = (lambda text: base64.b64decode(text).decode()) if manifest["kind"] == "Secret" else str
             secrets = secrets | {manifest["metadata"]["name"]: {k: decode(v) for k, v in manifest["data"].items()}}
@@ -208,17 +232,6 @@ class Release:
             for key, text in files.items():
                 (self.files / name / key).write_text(text)
                 (self.files / name / key).chmod(0o600)
-        [self.set] = of_kind(manifests, "StatefulSet")
-        check("the pods start together", self.set["spec"]["podManagementPolicy"] == "Parallel")
-        self.pods = [self.create_pod(n, program) for n in range(self.set["spec"]["replicas"])]
-        self.proxies = [
-            Pod(self, "haproxy", "haproxy", manifest["spec"]["template"]["spec"], Path(shutil.which("haproxy")))
-            for manifest in of_kind(manifests, "Deployment")
-        ]
-        for pod in self.pods:
-            pod.wait_for("startupProbe")
-        for pod in self.proxies:
-            pod.wait_for("readinessProbe")
 
     def create_pod(self, ordinal, program):
         name = f"{self.set['metadata']['name']}-{ordinal}"
@@ -231,13 +244,10 @@ class Release:
         )
 
     def leader(self):
-        scheme = self.pods[0].container["readinessProbe"]["httpGet"]["scheme"]
-        return until(
-            "a pod leads",
-            lambda: next(
-                (pod for pod in self.pods if fetch(scheme, (pod.address, pod.port("http")), "/readyz")[0] == 200), None
-            ),
-        )
+        def leads(pod):
+            return fetch(pod.scheme(), (pod.address, pod.port("http")), "/readyz")[0] == 200
+
+        return until("a pod leads", lambda: next(filter(leads, self.pods), None))
 
     def roll(self, program):
         """A StatefulSet's rolling update: from the highest ordinal down, each pod when the

@@ -7,6 +7,7 @@ Everything runs in a private network namespace, with the control plane on its lo
 There is no kubelet: cluster.py runs the pods that the API server has admitted.
 """
 
+import base64
 import json
 import os
 import re
@@ -19,7 +20,7 @@ from pathlib import Path
 from typing import Any
 
 sys.dont_write_bytecode = True
-from chart import NAMESPACE, ROOT, tool  # noqa: E402
+from chart import NAMESPACE, ROOT, released_chart, tool  # noqa: E402
 from fixture import check, output, until  # noqa: E402
 from cluster import GATEWAY, Network, Pod, Release, fetch  # noqa: E402
 
@@ -36,7 +37,7 @@ def sh(command: str) -> str:
 def manual(heading: str) -> list[str]:
     """The commands of a section."""
     section = (ROOT / "docs/operate/containers.md").read_text().split(f"# {heading}\n")[1].split("\n#")[0]
-    return re.findall(r"^    \$ (.*)", section.replace("\\\n", ""), re.M)
+    return re.findall(r"^    \$ (.*)", section.replace("\\\n", "").replace("|\n", "|"), re.M)
 
 
 def get(*what: str) -> list[Object]:
@@ -96,6 +97,58 @@ def start_control_plane() -> None:
     )
 
 
+def secret(name: str) -> dict[str, str]:
+    [found] = get("secrets", "--field-selector=metadata.name=" + name)
+    return {key: base64.b64decode(value).decode() for key, value in found["data"].items()}
+
+
+def the_last_release_moves_to_tls_and_goes_on_scraping() -> None:
+    def scraped_with() -> str:
+        [endpoint] = get("podmonitors")[0]["spec"]["podMetricsEndpoints"]
+        return secret("treaty-credentials")[endpoint["authorization"]["credentials"]["key"]]
+
+    def state() -> list[Object]:
+        objects = get("secrets,configmaps,statefulsets,deployments,services,podmonitors")
+        return [{key: o.get(key) for key in ("spec", "data")} for o in objects]
+
+    def proxy_checks_plain_http() -> bool:
+        return "server plain-2" in sh("kubectl get configmap treaty-leader -o yaml")
+
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    apply(
+        "apiextensions.k8s.io/v1",
+        "CustomResourceDefinition",
+        "podmonitors.monitoring.coreos.com",
+        spec={
+            "group": "monitoring.coreos.com",
+            "scope": "Namespaced",
+            "names": {"kind": "PodMonitor", "plural": "podmonitors"},
+            "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
+        },
+    )
+    sh("""kubectl wait --for=condition=established crd --all
+        kubectl create namespace old; kubectl config set-context test --namespace=old
+        helm install treaty released/packaging/helm/treaty --set image.repository=treaty,podMonitor.enabled=true \
+            --set store.url=postgresql://treaty@db/treaty,persistence.storageClass=none""")
+    before, token = state(), scraped_with()
+    refused = subprocess.run(UPGRADE, shell=True, capture_output=True, text=True, check=False)
+    check("the upgrade names the steps", refused.returncode and "1. Create the CA" in refused.stderr, refused)
+    check("and changes nothing", state() == before)
+
+    create, _, upgrade = manual("Move a release to TLS")
+    sh(create)
+    ca = get("configmaps", "--field-selector=metadata.name=treaty-ca")[0]["data"]["ca.crt"]
+    check("the notes name the old token", "prometheus.read.token" in sh(upgrade))
+    check("the CA that services have stays", secret("treaty-tls")["ca.crt"] == ca)
+    check("so does Prometheus's token", scraped_with() == token)
+    check("the Service still finds a leader without TLS", proxy_checks_plain_http())
+
+    _, *replace = manual("Replace Prometheus's token")
+    check("the warning goes", "WARNING" not in sh("\n".join(["token=tty_new", *replace])))
+    check("the token is new", scraped_with() == "tty_new" and not proxy_checks_plain_http())
+    sh(f"helm uninstall treaty; kubectl config set-context test --namespace={NAMESPACE}")
+
+
 def the_chart_installs_and_grows() -> None:
     install, store_secret, _ = manual("The Helm chart")
     sh(store_secret)
@@ -107,10 +160,11 @@ def the_chart_installs_and_grows() -> None:
     check("it has its service account", pod["spec"]["serviceAccountName"] == "treaty" and "WARNING" not in notes)
     check("and its variable", {"name": "PGAPPNAME", "value": "pay"} in pod["spec"]["containers"][0]["env"])
     read_secret = "kubectl get secret treaty-credentials -o jsonpath={.data}"
-    credentials = sh(read_secret)
+    credentials, certificates = sh(read_secret), secret("treaty-tls")
     notes = sh(UPGRADE + "--set 'credentials.applications={order,billing}'")
     check("the notes name a missing key", re.findall(r"no key for (\w+)", notes) == ["billing"], notes)
     check("an upgrade keeps the credentials", sh(read_secret) == credentials)
+    check("and the certificates", secret("treaty-tls") == certificates)
 
     until("the claim is bound", lambda: get("pvc")[0]["status"]["phase"] == "Bound")
     for command in manual("Grow the volume"):
@@ -124,6 +178,12 @@ def the_chart_installs_and_grows() -> None:
         ),
     )
 
+    sh(UPGRADE + "--set 'http.names={treaty.example,192.0.2.1}'")
+    for name in "ca.crt", "tls.crt":
+        Path(name).write_text(secret("treaty-tls")[name])
+    check("a new name keeps the CA", Path("ca.crt").read_text() == certificates["ca.crt"])
+    sh("openssl verify -x509_strict -CAfile ca.crt -verify_hostname treaty.example -verify_ip 192.0.2.1 tls.crt")
+
 
 def inside(pod: Pod, *command: str | Path) -> str:
     return output("ip", "netns", "exec", pod.namespace, *command)
@@ -133,7 +193,7 @@ def answers_on_ipv6(pod: Pod) -> None:
     for port in pod.container["ports"]:
         inside(pod, "bash", "-c", f": </dev/tcp/::1/{port['containerPort']}")
     probe = pod.container.get("startupProbe", pod.container.get("readinessProbe"))["httpGet"]
-    inside(pod, "curl", "-fsS", f"http://[::1]:{pod.port(probe['port'])}{probe['path']}")
+    inside(pod, "curl", "-fsSk", f"{pod.scheme()}://[::1]:{pod.port(probe['port'])}{probe['path']}")
 
 
 def run_release(network: Network) -> Release:
@@ -154,6 +214,8 @@ def run_proxy(release: Release, pod: Object) -> Pod:
     container["env"] = [{"name": key, "value": value} for key, value in settings["data"].items()] + container.get(
         "env", []
     )
+    check("it runs the proxy", container["command"] == ["/usr/bin/treaty", "proxy"])
+    container["command"] = ["treaty-proxy"]  # which that command executes; a pod here has only one program
     proxy = Pod(release, name, name, spec | {"containers": [container]}, PROXY)
     proxy.wait_for("startupProbe")
     answers_on_ipv6(proxy)
@@ -169,11 +231,13 @@ def post(release: Release, path: str, **body: Any) -> Object:
             leader,
             "curl",
             "-fsS",
+            "--cacert",
+            release.files / "treaty-tls/ca.crt",
             "--oauth2-bearer",
             token,
             "--json",
             json.dumps(body),
-            "http://[::1]:7091/api/v1/transactions" + path,
+            "https://[::1]:7091/api/v1/transactions" + path,
         )
     )
 
@@ -234,6 +298,7 @@ def play(top: Path) -> None:
     output(*psql, "CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account VALUES (1, 100)")
 
     start_control_plane()
+    the_last_release_moves_to_tls_and_goes_on_scraping()
     the_chart_installs_and_grows()
     for command in manual("The proxy as a sidecar"):
         sh(command)
@@ -242,7 +307,9 @@ def play(top: Path) -> None:
     check("the sidecar is native", service["spec"]["initContainers"][0]["restartPolicy"] == "Always")
     sidecar, standing = (run_proxy(release, pod) for pod in (service, *pods("app=order-phase-two", 1)))
     standing.wait_for("readinessProbe")
-    inside(release.leader(), TREATY, "--data-dir", release.leader().volume / "data", "key", "create", "billing")
+    ca_file = release.leader().variables()["TREATY_CA_FILE"].replace("/run/treaty/http-tls", "files/treaty-tls")
+    data = release.leader().volume / "data"
+    inside(release.leader(), TREATY, "--data-dir", data, "--ca-file", ca_file, "key", "create", "billing")
     xid = post(release, "", name="order", timeout_ms=3600000)["xid"]
     inside(
         sidecar,
@@ -265,7 +332,7 @@ def play(top: Path) -> None:
     until("the standing proxy undoes it", lambda: output(*psql, "SELECT balance FROM account") == "100")
     standing.delete()
     release.uninstall()
-    sh("helm uninstall treaty; kubectl get secret/treaty-credentials pvc/data-treaty-0")
+    sh("helm uninstall treaty; kubectl get secret/treaty-credentials secret/treaty-ca-key pvc/data-treaty-0")
     print("the chart and the recipe work on", output("kube-apiserver", "--version"))
 
 
@@ -278,6 +345,8 @@ def main() -> None:
         top = Path(name)
         top.chmod(0o711)
         shutil.copytree(ROOT / "packaging", top / "packaging")
+        (top / "released").mkdir()
+        released_chart(top / "released")
         (top / "password").write_text("unused: the server trusts this network")
         path = [os.environ["PATH"], "/usr/sbin"]
         path[:0] = output(ROOT / "scripts/conda", "prefix", "kubernetes") + "/bin", str(tool("helm").parent)

@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
-"""Validates each variant of the Helm chart, the proxy's recipe and the compose file. Nothing is started.
+"""Validates each variant of the Helm chart, the proxy's recipe and the compose file. No pod is started.
 
 usage: manifests.py BUILD_DIR TREATYD TREATY_PROXY [PART OF A CASE'S NAME …]
 """
 
+import base64
 import re
+import ssl
 import subprocess
 import sys
 import tempfile
@@ -12,7 +14,7 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 from chart import CHART, RECIPE, RELEASE, ROOT, helm_command, of_kind, render, tool  # noqa: E402
-from fixture import check, output, select_cases  # noqa: E402
+from fixture import Treatyd, check, fetch, output, select_cases  # noqa: E402
 from libraries import yaml  # noqa: E402
 from python_env import python_env  # noqa: E402
 
@@ -40,7 +42,7 @@ VARIANTS = {
             "secrets": ["db-ca"],
         },
         "http": {"tlsSecret": "tls", "names": ["treaty.example"]},
-        "podMonitor": {"enabled": True, "labels": {"release": "prometheus"}},
+        "podMonitor": {"enabled": True, "labels": {"release": "prometheus"}, "tokenKey": "p.metrics.token"},
         "settings": {"archive_max": 2000000, "core_dumps": False, "late_after": "5min"},
         "secrets": ["webhook"],
         "podAnnotations": {"team": "pay"},
@@ -118,7 +120,8 @@ def check_variant(name, values, folder):
     check_selectors(name, manifests)
     [container] = of_kind(manifests, "StatefulSet")[0]["spec"]["template"]["spec"]["containers"]
     variables = {v["name"]: v["value"].replace("$(POD_NAME)", "treaty-0") for v in container["env"] if "value" in v}
-    check_settings(name, variables)
+    check_settings(name, {key: value for key, value in variables.items() if key != "TREATY_CA_FILE"})  # the CLI's
+    check(f"{name}: TLS", variables["TREATY_AGENTS_LISTEN"][:4] == "tls:" and "TREATY_HTTP_TLS_CERT" in variables)
     check(f"{name}: no variable is repeated", len(container["env"]) == len(variables) + 1)
     user = values.get("userId", 65532)
     for pod in (m["spec"]["template"] for m in manifests if "template" in m.get("spec", {})):
@@ -153,7 +156,8 @@ def each_variant_of_the_chart_is_valid():
 def wrong_values_are_refused():
     for values, says in (
         ({"stoer": STORE}, "stoer"),
-        ({"agents": {"clientCASecret": "ca"}}, "needs agents.tlsSecret"),
+        ({"credentials": {"existingSecret": "mine"}}, "cannot keep generated certificates"),
+        (VARIANTS["everything"] | {"podMonitor": {"enabled": True}}, "set podMonitor.tokenKey"),
         ({"store": {"migrate": True}}, "needs store.url"),
         ({"userId": 0}, "userId"),
         ({"phaseTwo": {"databases": ["postgresql://treaty@db/shop"]}}, "phaseTwo needs a key"),
@@ -164,6 +168,45 @@ def wrong_values_are_refused():
             helm_command("template", RELEASE), input=yaml.safe_dump(values), capture_output=True, text=True, check=False
         )
         check(f"{values} is refused", done.returncode != 0 and says in done.stderr, done.stderr)
+
+
+def a_new_install_serves_with_its_certificate_and_token():
+    """The real programs, on the files that the pods would mount."""
+    manifests = render({"podMonitor": {"enabled": True}})
+    [scrape] = of_kind(manifests, "PodMonitor")[0]["spec"]["podMetricsEndpoints"]
+    with tempfile.TemporaryDirectory() as folder:
+        for secret in of_kind(manifests, "Secret"):
+            for key, value in secret["data"].items():
+                path = Path(folder, secret["metadata"]["name"], key)
+                path.parent.mkdir(exist_ok=True)
+                path.touch(0o600)
+                path.write_bytes(base64.b64decode(value))
+        token, ca = (
+            Path(folder, source["name"], source["key"])
+            for source in (scrape["authorization"]["credentials"], scrape["tlsConfig"]["ca"]["secret"])
+        )
+        tls = [f"--http-tls-cert={folder}/treaty-tls/tls.crt", f"--http-tls-key={folder}/treaty-tls/tls.key"]
+        node = Treatyd(treatyd, folder + "/data", f"--credentials-dir={token.parent}", *tls)
+        node.tls, node.url = ssl.create_default_context(cafile=ca), node.url.replace("http:", "https:")
+        node.start().ready()
+        bearer = {"Authorization": "Bearer " + token.read_text()}
+        found = [fetch(node.url + path, None, bearer, tls=node.tls)[0] for path in ("/metrics", "/api/v1/transactions")]
+        check("Prometheus reads metrics, and no data", found == [200, 403], found)
+        node.kill()
+
+
+def an_upgrade_needs_both_certificates():
+    for own in [], ["agents"], ["http"], ["agents", "http"]:
+        done = subprocess.run(
+            helm_command("template", RELEASE, "--is-upgrade"),
+            input=yaml.safe_dump({listener: {"tlsSecret": "mine"} for listener in own}),
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        named = ["tcp://" in done.stderr, "http://" in done.stderr]
+        check(f"with {own}, the steps name the rest", named == ["agents" not in own, "http" not in own], done.stderr)
+        check("it stops unless nothing is left", bool(done.returncode) == any(named), done.stderr)
 
 
 def the_compose_file_and_the_recipe_fit_this_version():
@@ -183,7 +226,13 @@ def the_compose_file_and_the_recipe_fit_this_version():
 
 
 for case in select_cases(
-    [each_variant_of_the_chart_is_valid, wrong_values_are_refused, the_compose_file_and_the_recipe_fit_this_version],
+    [
+        each_variant_of_the_chart_is_valid,
+        wrong_values_are_refused,
+        a_new_install_serves_with_its_certificate_and_token,
+        an_upgrade_needs_both_certificates,
+        the_compose_file_and_the_recipe_fit_this_version,
+    ],
     sys.argv[4:],
 ):
     case()

@@ -3,10 +3,10 @@
 
 usage: rolling.py BUILD_DIR [SCENARIO…]      as root
 
-  upgrade   a group, from the last release to this build. TREATYD_RELEASED may name that
-            release's treatyd; otherwise it is built from the history, once
-  single    one node on a volume
-  tls       a group with TLS for HTTP, mutual TLS for agents, and a base path
+  upgrade   a group, from the last release and its chart to this build and TLS.
+            TREATYD_RELEASED may name that release's treatyd; otherwise it is built from the history, once
+  single    one node on a volume, with the generated certificate
+  tls       a group with a certificate of its own, mutual TLS for agents, and a base path
 
 The load is the services of samples/two-services. The ledger is what the sender answered.
 """
@@ -15,6 +15,7 @@ import collections
 import json
 import os
 import random
+import re
 import shutil
 import subprocess
 import sys
@@ -25,13 +26,12 @@ import urllib.error
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from chart import NAMESPACE, RELEASE, ROOT, of_kind, render  # noqa: E402
+from chart import CHART, NAMESPACE, RELEASE, RELEASED, ROOT, of_kind, released_chart, render  # noqa: E402
 from fixture import check, opener, output, until  # noqa: E402
 from cluster import GATEWAY, Network, Release, fetch  # noqa: E402
 
 BUILD = Path(sys.argv[1]).resolve()
 TREATYD, TREATY = BUILD / "bin/treatyd", BUILD / "bin/treaty"
-RELEASED = "a720dfe4"  # 0.9.0
 APPLICATIONS = ["sender", "receiver"]
 PAIRS, FUNDS = 3, 10**9
 SERVICE = f"{RELEASE}.{NAMESPACE}.svc"
@@ -109,7 +109,13 @@ def sql(url, text):
 
 def treaty(release, *command):
     leader = release.leader()
-    output(TREATY, f"--server=http://{leader.dns_name}:7091", f"--token-file={leader.volume}/data/token", *command)
+    return output(
+        TREATY,
+        f"--server={leader.scheme()}://{leader.dns_name}:7091",
+        f"--token-file={leader.volume}/data/token",
+        f"--ca-file={next(release.files.glob('*tls/ca.crt'))}",
+        *command,
+    )
 
 
 def store_more_than_transfers(release, credentials):
@@ -122,7 +128,7 @@ def store_more_than_transfers(release, credentials):
         ("transactions", {"name": "abandoned", "business_key": "order-1", "timeout_ms": 600000}, bearer),
     ):
         status, text = fetch(
-            "http", (leader.address, 7091), "/api/v1/" + path, body=json.dumps(body), **headers, **more
+            leader.scheme(), (leader.address, 7091), "/api/v1/" + path, body=json.dumps(body), **headers, **more
         )
         check("POST " + path, status in (200, 201), status, text)
     treaty(release, "tx", "rollback", "--all-matching", "--text=abandoned", "--reason=test", "--yes")
@@ -154,7 +160,7 @@ def make_certificate(folder):
 def configure(scenario, folder, server):
     """The chart's values, the user's Secrets, and the agents' variables."""
     values = {"credentials": {"applications": APPLICATIONS}, "podMonitor": {"enabled": True}}
-    secrets, variables = {}, {}
+    secrets, variables = {}, {"TREATY_TLS_CA_FILE": f"{folder}/files/{RELEASE}-tls/ca.crt"}
     if scenario != "single":
         sql(server + "postgres", f"CREATE DATABASE store_{scenario}")
         values["store"] = {"url": f"{server}store_{scenario}", "passwordSecret": "store"}
@@ -173,32 +179,51 @@ def configure(scenario, folder, server):
     return values, secrets, variables
 
 
+def as_upgrade(values, first, folder):
+    """The manifests, if the chart's lookup finds the StatefulSet of `first`. kubernetes.py tests the real lookup."""
+    chart = shutil.copytree(CHART, folder / "chart")
+    (chart / "found.json").write_text(json.dumps(of_kind(first, "StatefulSet")[0]))
+    template = chart / "templates/leader-proxy.yaml"
+    template.write_text(
+        re.sub(r"with lookup .*? }}", 'with .Files.Get "found.json" | fromJson }}', template.read_text())
+    )
+    return render(values, chart)
+
+
 def play(scenario, first_program, network, folder, server):
     values, secrets, variables = configure(scenario, folder, server)
-    manifests = render(values)
+    manifests = first = render(values)
+    if scenario == "upgrade":  # The credentials stay, and the certificates are created beforehand.
+        first = render(values, released_chart(folder))
+        first += [m for m in of_kind(manifests, "Secret") if m["metadata"]["name"] == RELEASE + "-tls"]
     banks = [f"{server}{bank}_{scenario}" for bank in ("bank_a", "bank_b")]
     for bank in banks:
         sql(server + "postgres", "CREATE DATABASE " + bank.removeprefix(server))
         sql(bank, "CREATE TABLE account (name text PRIMARY KEY, balance bigint NOT NULL)")
-    release = Release(network, folder, manifests, secrets, first_program)
-    [scrape] = of_kind(manifests, "PodMonitor")[0]["spec"]["podMetricsEndpoints"]
+    release = Release(network, folder, first, secrets, first_program)
+    [scrape] = of_kind(first, "PodMonitor")[0]["spec"]["podMetricsEndpoints"]
     credentials = release.files / scrape["authorization"]["credentials"]["name"]
     bearer = {
         "Authorization": "Bearer " + (credentials / scrape["authorization"]["credentials"]["key"]).read_text().strip()
     }
+
+    reader = {"Authorization": "Bearer " + treaty(release, "token", "create", "test", "--scope=read").strip()}
 
     def api(path):
         """Through the Service, which must lead to the leader without a redirect."""
 
         def attempt():
             behind = (release.proxies or release.pods)[0]
-            status, text = fetch(scrape["scheme"], (behind.address, 7091), "/api/v1/" + path, Host=SERVICE, **bearer)
+            status, text = fetch(
+                release.leader().scheme(), (behind.address, 7091), "/api/v1/" + path, Host=SERVICE, **reader
+            )
             return status == 200 and json.loads(text)
 
         return until("the Service serves " + path, attempt)
 
     release.leader()
-    address = ",".join(f"{'tls' if variables else 'tcp'}://{pod.dns_name}:7090" for pod in release.pods)
+    schemes = ["tls", "tcp"] if scenario == "upgrade" else ["tls"]
+    address = ",".join(f"{scheme}://{pod.dns_name}:7090" for scheme in schemes for pod in release.pods)
     load = [Transfers(n, address, banks, credentials, variables) for n in range(PAIRS)]
     leaders = []
 
@@ -208,6 +233,10 @@ def play(scenario, first_program, network, folder, server):
         leaders.append(api("stats")["version"])
 
     observe()
+    if scenario == "upgrade":
+        [release.set] = of_kind(manifests, "StatefulSet")
+        release.write_files(of_kind(as_upgrade(values, first, folder), "ConfigMap"), {})
+        release.replace_proxies(manifests)
     for pod in release.roll(TREATYD):
         observe()
         if scenario == "upgrade" and pod is release.pods[-1]:
@@ -236,8 +265,10 @@ def play(scenario, first_program, network, folder, server):
     for pod in release.pods:
         check(
             f"{pod.name} is scraped by its address",
-            fetch(scrape["scheme"], (pod.address, pod.port(scrape["port"])), scrape["path"], **bearer)[0] == 200,
+            fetch("https", (pod.address, pod.port(scrape["port"])), scrape["path"], **bearer)[0] == 200,
         )
+        status = fetch("https", (pod.address, 7091), "/api/v1/transactions", Host=SERVICE, **bearer)[0]
+        check("a new token for scraping reads no data", scenario == "upgrade" or status in (307, 403), status)
         check(f"{pod.name} uses all that the chart gives it", " ignored" not in pod.log.read_text())
     release.uninstall()
     print(

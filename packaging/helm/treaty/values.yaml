@@ -33,21 +33,21 @@ persistence:
 
 # treatyd reads these at the store's first start only.
 credentials:
-  # Your Secret with the keys admin-password, prometheus.read.token, and any other
+  # Your Secret with the keys admin-password, prometheus.metrics.token, and any other
   # LABEL.SCOPE.token and APPLICATION.key. Empty: the chart generates a Secret.
   existingSecret: ""
   # The applications that get a key in the generated Secret.
   applications: []
 
 agents:
-  # A Secret with tls.crt and tls.key. Empty: agents are authenticated but not encrypted.
+  # A Secret with tls.crt and tls.key. Empty: the chart generates a CA and a certificate.
   tlsSecret: ""
   # A Secret with ca.crt. If it is set, agents need a client certificate from that CA.
   clientCASecret: ""
 
 http:
   # A Secret with tls.crt and tls.key, and ca.crt for the PodMonitor.
-  # Empty: plain HTTP, with http_behind_proxy.
+  # Empty: the generated certificate, which has the names below.
   tlsSecret: ""
   # Accepted Host names besides those of the Services and pods, such as your Ingress's.
   names: []
@@ -59,7 +59,7 @@ phaseTwo:
   application: treaty-agent
   # A Secret with the key APPLICATION.key. Empty: that of `credentials`, so list the application there.
   keySecret: ""
-  # With agents.tlsSecret: a Secret with ca.crt, and for agents.clientCASecret with tls.crt and tls.key.
+  # A Secret with ca.crt for agents.tlsSecret, and with tls.crt and tls.key for agents.clientCASecret.
   tlsSecret: ""
   secrets: [] # each is mounted at /run/treaty/secrets/NAME, for a URL's password_file or sslrootcert
   replicas: 2
@@ -71,6 +71,8 @@ podMonitor:
   enabled: false
   interval: 15s
   labels: {}
+  # The token's key in the Secret of `credentials`. Empty: the chart looks it up, which Argo CD cannot.
+  tokenKey: ""
 
 # Any setting of treaty.conf(5), such as `late_after: 5min`. These override the chart's.
 # Quote "off", and numbers of over 15 digits: Helm reads off as false, and rounds such numbers.

@@ -24,12 +24,34 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{ include "treaty.name" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
-{{- define "treaty.agentsScheme" -}}
-{{ if .Values.agents.tlsSecret }}tls{{ else }}tcp{{ end }}
+{{/* The names of the Service for HTTP, with spaces. */}}
+{{- define "treaty.serviceNames" -}}
+{{- $service := printf "%s.%s" (include "treaty.name" .) .Release.Namespace -}}
+{{ include "treaty.name" . }} {{ $service }} {{ $service }}.svc {{ $service }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
-{{- define "treaty.httpScheme" -}}
-{{ if .Values.http.tlsSecret }}https{{ else }}http{{ end }}
+{{/* The Secret with the certificate of each listener. */}}
+{{- define "treaty.agentsTLS" -}}
+{{ .Values.agents.tlsSecret | default (printf "%s-tls" (include "treaty.name" .)) }}
+{{- end }}
+
+{{- define "treaty.httpTLS" -}}
+{{ .Values.http.tlsSecret | default (printf "%s-tls" (include "treaty.name" .)) }}
+{{- end }}
+
+{{/* The key of Prometheus's token in the credentials. A Secret of chart 0.9.0 has a token of scope read. */}}
+{{- define "treaty.metricsToken" -}}
+{{- $secret := lookup "v1" "Secret" .Release.Namespace (include "treaty.credentials" .) -}}
+{{- $files := $secret.data | default dict -}}
+{{- if .Values.podMonitor.tokenKey -}}
+{{ .Values.podMonitor.tokenKey }}
+{{- else if and (hasKey $files "prometheus.read.token") (not (hasKey $files "prometheus.metrics.token")) -}}
+prometheus.read.token
+{{- else if or $secret (not .Values.credentials.existingSecret) -}}
+prometheus.metrics.token
+{{- else -}}
+{{- fail "the chart cannot see which token credentials.existingSecret has: set podMonitor.tokenKey to prometheus.metrics.token, or to prometheus.read.token until you have replaced that" -}}
+{{- end -}}
 {{- end }}
 
 {{- define "treaty.replicas" -}}
@@ -39,7 +61,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{/* The address to give to agents: every node. */}}
 {{- define "treaty.agentsAddress" -}}
 {{- range $i := until (include "treaty.replicas" . | int) -}}
-{{ if $i }},{{ end }}{{ include "treaty.agentsScheme" $ }}://{{ include "treaty.name" $ }}-{{ $i }}.{{ include "treaty.domain" $ }}:7090
+{{ if $i }},{{ end }}tls://{{ include "treaty.name" $ }}-{{ $i }}.{{ include "treaty.domain" $ }}:7090
 {{- end -}}
 {{- end }}
 

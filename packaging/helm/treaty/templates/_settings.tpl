@@ -1,38 +1,33 @@
 {{/* The chart's settings for treatyd, as YAML. Kubernetes expands $(POD_NAME). */}}
 {{- define "treaty.settings" -}}
-{{- $name := include "treaty.name" . }}
-{{- $service := printf "%s.%s" $name .Release.Namespace }}
 {{- $pod := printf "$(POD_NAME).%s" (include "treaty.domain" .) }}
-{{- $names := list $name $service (printf "%s.svc" $service) (printf "%s.svc.%s" $service .Values.clusterDomain) $pod }}
+{{- $names := list (include "treaty.serviceNames" .) $pod }}
 {{- $all := ternary "0.0.0.0" "[::]" (not .Values.ipv6) }}
 # A subdirectory, because treatyd's user does not own the volume's root.
 data_dir: /var/lib/treaty/data
 coordinator: {{ .Values.coordinator | default (printf "%s.%s:7090" .Release.Name .Release.Namespace) | quote }}
 admin_password_file: /run/treaty/credentials/admin-password
 credentials_dir: /run/treaty/credentials
-agents_listen: {{ include "treaty.agentsScheme" . }}://{{ $all }}:7090
+agents_listen: tls://{{ $all }}:7090
 agents_auth: required
 http_listen: "{{ $all }}:7091"
 http_names: {{ concat $names .Values.http.names | join " " | quote }}
-{{- if .Values.agents.tlsSecret }}
 agents_tls_cert: /run/treaty/agents-tls/tls.crt
 agents_tls_key: /run/treaty/agents-tls/tls.key
-{{- end }}
 {{- if .Values.agents.clientCASecret }}
-{{- $_ := required "agents.clientCASecret needs agents.tlsSecret" .Values.agents.tlsSecret }}
 agents_tls_client_ca: /run/treaty/agents-ca/ca.crt
 {{- end }}
-{{- if .Values.http.tlsSecret }}
 http_tls_cert: /run/treaty/http-tls/tls.crt
 http_tls_key: /run/treaty/http-tls/tls.key
-{{- else }}
-http_behind_proxy: true
+{{- if not .Values.http.tlsSecret }}
+# Not a setting: TREATY_CA_FILE, for `treaty` in the pod.
+ca_file: /run/treaty/http-tls/ca.crt
 {{- end }}
 {{- if .Values.store.url }}
 store: {{ .Values.store.url | quote }}
 node: $(POD_NAME)
-advertise_agents: {{ include "treaty.agentsScheme" . }}://{{ $pod }}:7090
-advertise_http: {{ include "treaty.httpScheme" . }}://{{ $pod }}:7091
+advertise_agents: tls://{{ $pod }}:7090
+advertise_http: https://{{ $pod }}:7091
 {{- end }}
 {{- if .Values.store.passwordSecret }}
 {{- $_ := required "store.passwordSecret needs store.url" .Values.store.url }}
@@ -69,7 +64,7 @@ store_password_file: /run/treaty/store/{{ .Values.store.passwordKey | default "p
 {{/* The Secrets to mount, by their directory under /run/treaty, as YAML. */}}
 {{- define "treaty.secrets" -}}
 credentials: {{ include "treaty.credentials" . | quote }}
-{{- range $directory, $secret := dict "store" .Values.store.passwordSecret "agents-tls" .Values.agents.tlsSecret "agents-ca" .Values.agents.clientCASecret "http-tls" .Values.http.tlsSecret }}
+{{- range $directory, $secret := dict "store" .Values.store.passwordSecret "agents-tls" (include "treaty.agentsTLS" .) "agents-ca" .Values.agents.clientCASecret "http-tls" (include "treaty.httpTLS" .) }}
 {{- if $secret }}
 {{ $directory }}: {{ quote $secret }}
 {{- end }}

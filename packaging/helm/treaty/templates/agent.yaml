@@ -17,6 +17,9 @@
 {{- $_ := set $env "COORDINATOR_CA_FILE" "/run/treaty/tls/ca.crt" }}
 {{- $_ := set $secrets "tls" . }}
 {{- end }}
+{{- if not .Values.agents.tlsSecret }}
+{{- $_ := set $env "COORDINATOR_CA_FILE" "/run/treaty/ca/ca.crt" }}
+{{- end }}
 {{- if .Values.agents.clientCASecret }}
 {{- $_ := required "agents.clientCASecret needs phaseTwo.tlsSecret" $agent.tlsSecret }}
 {{- $_ := set $env "COORDINATOR_CERT_FILE" "/run/treaty/tls/tls.crt" }}
@@ -70,6 +73,9 @@ spec:
           resources: {{ toJson ($agent.resources | default dict) }}
           volumeMounts:
             - {name: key, mountPath: /run/treaty/key, readOnly: true}
+            {{- if not .Values.agents.tlsSecret }}
+            - {name: ca, mountPath: /run/treaty/ca, readOnly: true}
+            {{- end }}
             {{- range $i, $directory := keys $secrets | sortAlpha }}
             - {name: secret-{{ $i }}, mountPath: /run/treaty/{{ $directory }}, readOnly: true}
             {{- end }}
@@ -79,6 +85,10 @@ spec:
             secretName: {{ $agent.keySecret | default (include "treaty.credentials" .) | quote }}
             items: [{key: {{ printf "%s.key" $application | quote }}, path: key}]
             defaultMode: 288 # 0440
+        {{- if not .Values.agents.tlsSecret }}
+        - name: ca
+          configMap: {name: {{ include "treaty.name" . }}-ca}
+        {{- end }}
         {{- range $i, $directory := keys $secrets | sortAlpha }}
         - name: secret-{{ $i }}
           secret: {secretName: {{ get $secrets $directory | quote }}, defaultMode: 288}

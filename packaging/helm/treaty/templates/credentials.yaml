@@ -13,7 +13,7 @@ data:
   {{- toYaml .data | nindent 2 }}
   {{- else }}
   admin-password: {{ include "treaty.random" . | b64enc }}
-  prometheus.read.token: {{ printf "tty_%s" (include "treaty.random" .) | b64enc }}
+  prometheus.metrics.token: {{ printf "tty_%s" (include "treaty.random" .) | b64enc }}
   {{- range .Values.credentials.applications }}
   {{ . }}.key: {{ printf "application = %s\nkey_id = first\nsecret = %s\n" . (include "treaty.random" $) | b64enc }}
   {{- end }}

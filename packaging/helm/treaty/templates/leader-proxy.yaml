@@ -33,9 +33,17 @@ defaults
 listen leader
   bind {{ if .Values.ipv6 }}:::7091 v4v6{{ else }}:7091{{ end }}
   option httpchk GET /readyz
-  default-server check inter 2s fastinter 500ms downinter 500ms rise 1 fall 2 resolvers cluster init-addr none
+  default-server check inter 2s fastinter 500ms downinter 500ms rise 1 fall 2 resolvers cluster init-addr none resolve-opts allow-dup-ip
   {{- range $i := until (int .Values.group.replicas) }}
-  server node-{{ $i }} {{ include "treaty.name" $ }}-{{ $i }}.{{ include "treaty.domain" $ }}:7091{{ if $.Values.http.tlsSecret }} check-ssl verify none{{ end }}
+  server node-{{ $i }} {{ include "treaty.name" $ }}-{{ $i }}.{{ include "treaty.domain" $ }}:7091 check-ssl verify none
+  {{- end }}
+  {{- /* In the upgrade that turns TLS on, a node without it may lead until its pod is replaced. */}}
+  {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "treaty.name" .) }}
+  {{- if eq (dig "readinessProbe" "httpGet" "scheme" "" (first .spec.template.spec.containers)) "HTTP" }}
+  {{- range $i := until (int $.Values.group.replicas) }}
+  server plain-{{ $i }} {{ include "treaty.name" $ }}-{{ $i }}.{{ include "treaty.domain" $ }}:7091 downinter 2s
+  {{- end }}
+  {{- end }}
   {{- end }}
 
 frontend health

@@ -14,14 +14,12 @@ spec:
   podMetricsEndpoints:
     - port: http
       path: /metrics
-      scheme: {{ include "treaty.httpScheme" . }}
+      scheme: https
       interval: {{ .Values.podMonitor.interval }}
       authorization:
-        credentials: {name: {{ include "treaty.credentials" . | quote }}, key: prometheus.read.token}
-      {{- with .Values.http.tlsSecret }}
+        credentials: {name: {{ include "treaty.credentials" . | quote }}, key: {{ include "treaty.metricsToken" . | quote }}}
       tlsConfig:
-        serverName: {{ include "treaty.name" $ }}.{{ $.Release.Namespace }}.svc
+        serverName: {{ include "treaty.name" . }}.{{ .Release.Namespace }}.svc
         ca:
-          secret: {name: {{ quote . }}, key: ca.crt}
-      {{- end }}
+          secret: {name: {{ include "treaty.httpTLS" . | quote }}, key: ca.crt}
 {{- end }}

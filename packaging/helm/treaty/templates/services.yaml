@@ -12,7 +12,7 @@ spec:
     app.kubernetes.io/component: coordinator
   ports:
     - {name: agents, port: 7090, targetPort: agents}
-    - {name: http, port: 7091, targetPort: http}
+    - {name: http, port: 7091, targetPort: http, appProtocol: https}
 ---
 # The leader's HTTP API and console.
 apiVersion: v1
@@ -25,4 +25,4 @@ spec:
     {{- include "treaty.selector" . | nindent 4 }}
     app.kubernetes.io/component: {{ if .Values.store.url }}leader-proxy{{ else }}coordinator{{ end }}
   ports:
-    - {name: http, port: 7091, targetPort: http}
+    - {name: http, port: 7091, targetPort: http, appProtocol: https}

@@ -1,4 +1,3 @@
-{{- $scheme := include "treaty.httpScheme" . | upper }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -40,17 +39,17 @@ spec:
             - {name: http, containerPort: 7091}
           # Recovering a large local store can take minutes.
           startupProbe:
-            httpGet: {path: /healthz, port: http, scheme: {{ $scheme }}}
+            httpGet: {path: /healthz, port: http, scheme: HTTPS}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 300
           livenessProbe:
-            httpGet: {path: /healthz, port: http, scheme: {{ $scheme }}}
+            httpGet: {path: /healthz, port: http, scheme: HTTPS}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: {path: "/readyz?standby=1", port: http, scheme: {{ $scheme }}}
+            httpGet: {path: "/readyz?standby=1", port: http, scheme: HTTPS}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3

@@ -6,7 +6,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from cases import Service, adapter_case, also_direct, block, case, needs, same, unique
-from world import LIMIT_S, fetch, until
+from world import LIMIT_S, Shell, fetch, until
 
 MORE_THAN_A_POOL = 16
 TIMEOUTS_MS = [250 << n for n in range(7)]  # on a loaded machine, a short one ends before the handler begins
@@ -113,10 +113,55 @@ def cancel_running_statement(s: Service, barrier: str) -> None:
     until("the statement is cancelled", lambda: not is_running())
 
 
+def cancel_lock_waits(s: Service, barrier: str) -> None:
+    """Nor does MySQL notice it. Here more tries than a pool has connections wait for one row."""
+    sql, holder, table = s.world.sql["mysql"], Shell(s.world.urls["mysql"]), f"hot_{unique()}"
+    statement = f"UPDATE {table} SET n = n + 1 WHERE id = 1"
+    ages = f"SELECT time FROM information_schema.processlist WHERE info LIKE '%{table}%' AND id <> CONNECTION_ID()"
+    limit_s = int(sql("SELECT @@innodb_lock_wait_timeout")[0][0])
+
+    def waits() -> bool:
+        found = [int(age) for (age,) in sql(ages)]
+        assert max(found, default=0) < limit_s - 5, "a wait lasts until the server ends it"
+        return bool(found)
+
+    sql(f"CREATE TABLE {table} (id int PRIMARY KEY, n int); INSERT INTO {table} VALUES (1, 0)")
+    holder(f"BEGIN; {statement}")
+    gids: list[str] = []
+    seen = threading.Event()
+    try:
+        with ThreadPoolExecutor(MORE_THAN_A_POOL) as pool:
+            for timeout_ms in TIMEOUTS_MS[2:]:
+                gids += (batch := [unique() for _ in range(MORE_THAN_A_POOL)])
+                calls = [
+                    pool.submit(call_within, s, barrier, g, "try", timeout_ms, sql={"try": statement}) for g in batch
+                ]
+                until("the tries end", lambda calls=calls: waits() and seen.set() or all(c.done() for c in calls))
+                same({call.result()[0] for call in calls} - {425}, {500})
+                if seen.is_set():
+                    break
+        assert seen.is_set(), "no statement has begun"
+        until("the statements are cancelled", lambda: not waits())
+        for gid in gids:  # it needs a connection, and the lock on its try's row
+            until("the cancel succeeds", lambda gid=gid: s.call(barrier, gid, "cancel", note=gid)[0] == 200)
+    finally:
+        holder.process.communicate()
+    same((sql(f"SELECT n FROM {table}"), [gid for gid in gids if s.effects(gid, "mysql")]), ([("0",)], []))
+
+
 @adapter_case
 def timeout_cancels_the_running_statement(s: Service, barrier: str) -> None:
     if barrier.startswith("postgresql"):
         cancel_running_statement(s, barrier)
+    elif barrier.startswith("mysql"):
+        cancel_lock_waits(s, barrier)
+
+
+@needs("hooked_barriers")
+@case
+def timeout_cancels_a_lock_wait_behind_the_proxy(s: Service) -> None:
+    s.world.need_proxy("mysql")
+    cancel_lock_waits(s, "mysql-hooked")
 
 
 @needs("hooked_barriers")

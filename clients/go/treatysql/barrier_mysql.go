@@ -5,10 +5,14 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"errors"
+	"fmt"
+	"log"
 	"regexp"
 	"strings"
 	"sync"
 	"time"
+
+	"treaty.invalid/treaty/internal/scope"
 
 	"treaty.invalid/treaty"
 )
@@ -25,6 +29,50 @@ type mysqlDatabase struct {
 type heldConn struct {
 	conn *sql.Conn
 	keep func() bool // stops the watch on the context; false if that has ended
+	kill func()      // ends the session's statement if the context has ended; conn must not be used again
+}
+
+// sessionSQL returns a session's id and its server. Another server has other sessions with the same ids.
+const sessionSQL = "SELECT CONCAT(CONNECTION_ID(), ' ', @@hostname, ':', @@port)"
+
+const killTimeout = 30 * time.Second
+
+var spareMu sync.Mutex // barriers can share a pool
+
+// spareConn exceeds the pool's limit by one, because each connection may
+// run a late statement that ignores its context, or wait for that statement's locks.
+func spareConn(ctx context.Context, db *sql.DB) (*sql.Conn, error) {
+	spareMu.Lock()
+	defer spareMu.Unlock()
+	if limit := db.Stats().MaxOpenConnections; limit > 0 {
+		db.SetMaxOpenConns(max(limit, db.Stats().OpenConnections) + 1)
+		defer db.SetMaxOpenConns(limit)
+	}
+	return db.Conn(ctx)
+}
+
+// killStatement ends the statement that a session is running, during which MySQL
+// ignores a disconnect and keeps the transaction's locks.
+func (d *mysqlDatabase) killStatement(ctx context.Context, session string) error {
+	ctx, cancel := context.WithTimeout(scope.OwnSQL(context.WithoutCancel(ctx)), killTimeout)
+	defer cancel()
+	conn, err := spareConn(ctx, d.db)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	var own string
+	if err := conn.QueryRowContext(ctx, sessionSQL).Scan(&own); err != nil {
+		return err
+	}
+	id, server, _ := strings.Cut(session, " ")
+	if _, ownServer, _ := strings.Cut(own, " "); ownServer != server {
+		return fmt.Errorf("the pool has led to %s, not to %s", ownServer, server)
+	}
+	if _, err = conn.ExecContext(ctx, "KILL CONNECTION "+id); err != nil && strings.Contains(err.Error(), "1094") {
+		return nil // the session has ended
+	}
+	return err
 }
 
 // Begin skips stale connections, as [sql.DB.BeginTx] does.
@@ -42,18 +90,32 @@ func (d *mysqlDatabase) begin(ctx context.Context) (tx *sql.Tx, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err = conn.ExecContext(ctx, "SET @treaty_autocommit = @@autocommit, autocommit = 0"); err == nil {
+	var session string
+	_, err = conn.ExecContext(ctx, "SET @treaty_autocommit = @@autocommit, autocommit = 0")
+	if _, limited := ctx.Deadline(); err == nil && limited && scope.Of(ctx).BarrierGID != "" {
+		err = conn.QueryRowContext(scope.OwnSQL(ctx), sessionSQL).Scan(&session)
+	}
+	if err == nil {
 		tx, err = conn.BeginTx(ctx, nil)
 	}
 	if err != nil {
 		discard(conn)
 		return nil, err
 	}
+	kill := func() {
+		if session == "" || ctx.Err() == nil {
+			return
+		}
+		if err := d.killStatement(ctx, session); err != nil {
+			log.Printf("treaty: cannot cancel the statement of work that has exceeded its timeout: %v", err)
+		}
+	}
 	// database/sql rolls back when ctx ends, but work that ignores ctx would still keep conn from the pool.
 	d.conns.Store(tx, heldConn{conn, context.AfterFunc(ctx, func() {
+		go kill() // the rollback waits for a statement that ignores ctx
 		_ = tx.Rollback()
 		discard(conn)
-	})})
+	}), kill})
 	return tx, nil
 }
 
@@ -73,6 +135,7 @@ func (d *mysqlDatabase) end(tx *sql.Tx, finish func() error) error {
 		held.conn.Close()
 	} else if isKept {
 		discard(held.conn)
+		go held.kill()
 	}
 	return err
 }

@@ -58,8 +58,14 @@ interface Session<Connection> {
 	query(sql: string, values?: string[]): Promise<{ count: number; value: unknown }>;
 	/** Lasts until the release. After a deadlock, MySQL would commit each further statement. */
 	suspendAutocommit?: () => void;
+	/** On MySQL: closes the connection at once, and frees its place in the pool. Later queries fail. */
+	sever?: () => void;
 	release(broken: boolean): void | Promise<void>;
 }
+
+/** Returns the id of a MySQL session and its server. Another server has other sessions with the same ids. */
+const SELECT_SESSION = "SELECT CONCAT(CONNECTION_ID(), ' ', @@hostname, ':', @@port)";
+const NO_SUCH_THREAD = 1094;
 
 /** The local COMMIT failed, and may have been applied. */
 export class CommitError extends UnknownOutcomeError {}
@@ -141,9 +147,13 @@ export class BarrierTransaction<Connection> {
 	#rowId: string | undefined;
 	/** The statement timeout that `enterAlone()` sets, if any. */
 	#limits: string[] = [];
+	/** The result of SELECT_SESSION, if `enterAlone()` has a timeout on MySQL. */
+	mysqlSession: string | undefined;
+	/** Tells that the work has been given up at its timeout, and may still run a statement. */
+	isAbandoned = false;
 
 	constructor(
-		private readonly session: Session<Connection>,
+		private session: Session<Connection>,
 		private readonly sql: Statements,
 		private readonly key: BarrierKey,
 		private readonly onResultError: () => void,
@@ -185,8 +195,10 @@ export class BarrierTransaction<Connection> {
 	 * Is `enter()`, but throws InProgressError instead of waiting for the same call in another process.
 	 * On PostgreSQL, no later statement of the transaction runs longer than `timeoutMs`.
 	 */
-	enterAlone(requireTry = false, timeoutMs?: number): Promise<Verdict> {
+	async enterAlone(requireTry = false, timeoutMs?: number): Promise<Verdict> {
 		this.#limits = timeoutMs === undefined ? [] : [`${timeoutMs}ms`];
+		if (timeoutMs !== undefined && this.session.sever)
+			this.mysqlSession = String((await this.session.query(SELECT_SESSION)).value);
 		return this.sql.enter ? this.enter(requireTry, true) : this.claim(() => this.enter(requireTry));
 	}
 
@@ -257,8 +269,12 @@ export class BarrierTransaction<Connection> {
 			throw diagnosis(new Error(`the local transaction for ${gid} was rolled back`));
 	}
 
-	/** Rolls failed work back. A row that survives would make the retry succeed and the compensation run. */
-	async markIfPartial(): Promise<boolean> {
+	/**
+	 * Rolls failed work back. A row that survives would make the retry succeed and the compensation run.
+	 * `session` replaces one that was severed.
+	 */
+	async markIfPartial(session: Session<Connection> = this.session): Promise<boolean> {
+		this.session = session;
 		if (this.#rowId === undefined) return false;
 		const { gid, branchId, op } = this.key;
 		let survived = false;
@@ -364,10 +380,12 @@ export class Barrier<Connection> {
 					() => false,
 				);
 			let suspended: Promise<boolean> | undefined;
+			let isSevered = false;
 			return {
 				connection,
 				core: Reflect.get(connection, 'connection'),
 				async query(sql, values = []) {
+					if (isSevered) throw new Error('the connection is closed');
 					const [result] = await connection.query({ sql, values, rowsAsArray: true, nestTables: false });
 					if (Array.isArray(result)) return { count: result.length, value: (result as unknown[][])[0]?.[0] };
 					const { affectedRows, insertId } = result as { affectedRows: number; insertId: unknown };
@@ -376,7 +394,12 @@ export class Barrier<Connection> {
 				suspendAutocommit() {
 					suspended ??= succeeds('SET @treaty_autocommit = @@autocommit, autocommit = 0');
 				},
+				sever() {
+					isSevered = true;
+					connection.destroy();
+				},
 				async release(broken) {
+					if (isSevered) return;
 					if (broken || (suspended && !(await succeeds('SET autocommit = @treaty_autocommit')))) connection.destroy();
 					else connection.release();
 				},
@@ -519,7 +542,9 @@ export class Barrier<Connection> {
 			const result = await withScope(place, () => work(tx)).catch(async (thrown: unknown) => {
 				const error = tx.swallowedConflict(thrown) ?? thrown;
 				tx.rollbackOnly = true;
-				throw (await tx.markIfPartial()) ? partialError(key, error) : error;
+				const severs = tx.isAbandoned && tx.mysqlSession !== undefined;
+				if (severs) session.sever?.();
+				throw (await (severs ? this.#endAbandoned(tx) : tx.markIfPartial())) ? partialError(key, error) : error;
 			});
 			if (tx.rollbackOnly) {
 				if (await tx.markIfPartial()) throw partialError(key);
@@ -538,6 +563,28 @@ export class Barrier<Connection> {
 			place.ended = true;
 			return result;
 		});
+	}
+
+	/** MySQL ignores a disconnect during a statement, and keeps its locks. Returns as `markIfPartial()`. */
+	#endAbandoned(tx: BarrierTransaction<Connection>): Promise<boolean> {
+		const [id, server] = String(tx.mysqlSession).split(' ');
+		const kill = async (session: Session<Connection>) => {
+			const [, own] = String((await session.query(SELECT_SESSION)).value).split(' ');
+			if (own !== server) throw new Error(`the pool has led to ${own}, not to ${server}`);
+			await session.query(`KILL CONNECTION ${Number(id)}`);
+		};
+		const warnOf = (error: unknown) => {
+			if ((error as { errno?: unknown }).errno !== NO_SUCH_THREAD)
+				warn(`cannot cancel the statement of a handler that has exceeded its timeout: ${String(error)}`);
+			return false;
+		};
+		return this.#withSession(async (session) => {
+			await session.query('BEGIN');
+			await kill(session).catch(warnOf);
+			const isPartial = await tx.markIfPartial(session);
+			await session.query('ROLLBACK').catch(() => session.sever?.());
+			return isPartial;
+		}).catch(warnOf);
 	}
 
 	#withSession<T>(work: (session: Session<Connection>) => Promise<T>): Promise<T> {

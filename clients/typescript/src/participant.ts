@@ -271,9 +271,13 @@ export function participant<Connection, Data = unknown>(
 		return barrier.transact(key, async (tx) => {
 			// The result is serialized before the commit, so that a result that cannot be sent rolls the work back.
 			// A handler that ignores the signal loses its connection, which refuses its further statements.
+			const abandon = () => {
+				tx.isAbandoned = true;
+				return timedOut();
+			};
 			const call = async (work: typeof handler) =>
 				stringifyJson(
-					(await untilAborted(signal, timedOut, () =>
+					(await untilAborted(signal, abandon, () =>
 						work(tx.connection, data, { ...key, key: idempotencyKey(key), request, signal }),
 					)) ?? {},
 				);

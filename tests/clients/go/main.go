@@ -222,7 +222,9 @@ func main() {
 		_, err := tx.ExecContext(ctx, insert+"(?, ?, ?, ?)", args...)
 		return err
 	}
-	serveBarrier("mysql", treatysql.NewBarrier(must(sql.Open("mysql", mysqlDSN("MYSQL_URL"))), treaty.MySQL), insertEffect)
+	bounded := must(sql.Open("mysql", mysqlDSN("MYSQL_URL")))
+	bounded.SetMaxOpenConns(10)
+	serveBarrier("mysql", treatysql.NewBarrier(bounded, treaty.MySQL), insertEffect)
 	serveBarrier("mysql-hooked", treatysql.NewBarrier(must(treatysql.Open("mysql", mysqlDSN("MYSQL_PROXY_URL"))), treaty.MySQL), insertEffect)
 	serveBarrier("sqlite", treatysql.NewBarrier(openSQLite(), treaty.SQLite), insertEffect)
 

@@ -54,6 +54,8 @@ _SHORTEN_LOCK_WAIT = (
     "SET @treaty_lock_wait = COALESCE(@treaty_lock_wait, @@innodb_lock_wait_timeout), innodb_lock_wait_timeout = 1"
 )
 _RESTORE_LOCK_WAIT = "SET innodb_lock_wait_timeout = CAST(@treaty_lock_wait AS UNSIGNED), @treaty_lock_wait = NULL"
+_SELECT_SESSION = "SELECT CONCAT(CONNECTION_ID(), ' ', @@hostname, ':', @@port)"
+_NO_SUCH_THREAD = 1094
 # It also makes the commit wait for the disk, because treatyd never repeats a call that has succeeded.
 _FLUSHED_NOW = (
     "CASE WHEN current_setting('synchronous_commit') <> 'off' THEN now()"
@@ -220,9 +222,27 @@ class BaseBarrier[DB](ABC):
     def _check_flushed(self, db: DB) -> None:  # noqa: B027
         """Raises if an ORM holds changes that the commit would leave out."""
 
-    def _sever(self, db: DB) -> None:
-        """Takes the connection from a synchronous handler that is still running in another thread."""
-        sever_connection(db)
+    def _sever(self, db: DB) -> bool:
+        """Takes the connection from a synchronous handler that is still running in another thread, if it can."""
+        return sever_connection(db)
+
+    async def _mysql_session(self, db: DB) -> str | None:
+        """The id of the session and its server, or None on another database."""
+        return await self._text(db, _SELECT_SESSION, ()) if self.dialect == "mysql" else None
+
+    async def _kill_statement(self, session: str) -> None:
+        """Ends the statement of another _mysql_session(), during which MySQL ignores a disconnect."""
+        thread, _, server = session.partition(" ")
+        try:
+            with outside():
+                async with self._begin() as db:
+                    own = await self._mysql_session(db) or ""
+                    if (own := own.partition(" ")[2]) != server:  # its sessions have the same ids
+                        raise Error(f"the pool has led to {own}, not to {server}")
+                    await self._query(db, f"KILL CONNECTION {int(thread)}", ())
+        except Exception as error:
+            if _NO_SUCH_THREAD not in getattr(error, "orig", error).args:
+                log.warning("cannot cancel the statement of a handler that has exceeded its timeout: %s", error)
 
     def ddl(self) -> list[str]:
         """The statements that create the barrier table, for a migration."""

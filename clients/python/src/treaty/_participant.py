@@ -10,6 +10,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
+from contextvars import Context
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, NamedTuple, Protocol
@@ -24,6 +25,7 @@ from ._io import AsyncIO, BlockingIO, encode, run
 
 log = logging.getLogger("treaty")
 
+_kills: set[asyncio.Task[None]] = set()  # the event loop does not keep its tasks alive
 _OPS = ("try", "confirm", "cancel", "action", "compensate")
 _PROVIDER_HOOKS = {"try": "authorize", "confirm": "capture", "cancel": "release"}
 # MySQL's INSERT IGNORE would silently cut a longer value.
@@ -241,21 +243,46 @@ class Participant[DB](Endpoint[DB]):
 
         return register
 
+    def _sever(self, db: DB, session: str | None) -> None:
+        is_severed = self._barrier._sever(db)
+        if not session:
+            return
+        # The handler's exit waits for this call, and the kill may wait for the handler's place in a pool.
+        killer = threading.Thread(target=lambda: run(self._barrier._kill_statement(session)), daemon=True)
+        killer.start()
+        if not is_severed:  # a later kill could hit the connection's next user
+            killer.join()
+
+    async def _kill_if_abandoned(self, db: DB, session: str) -> None:
+        """A driver that is cancelled during a statement gives up its connection, but MySQL goes on."""
+        try:
+            await self._barrier._mysql_session(db)
+        except Exception:
+            task = asyncio.create_task(self._barrier._kill_statement(session), context=Context())
+            _kills.add(task)
+            task.add_done_callback(_kills.discard)
+
     async def _call(self, name: str, db: DB, call: Call) -> bytes:
         """Raises _TimedOut in place of a late result, refusal or error."""
-        handler, time_left = self._handlers.get(name), call.time_left
+        handler = self._handlers.get(name)
         if handler is None:  # the provider does all the work
             return b"{}"
+        session = None if call.time_left is None else await self._barrier._mysql_session(db)
+        time_left = call.time_left
         try:
             if call._is_late:
                 result = None
             elif self._is_async:
-                async with asyncio.timeout(time_left):
-                    result = await handler(db, call)
+                try:
+                    async with asyncio.timeout(time_left):
+                        result = await handler(db, call)
+                finally:
+                    if session and call._is_late:
+                        await self._kill_if_abandoned(db, session)
             elif time_left is None:
                 result = handler(db, call)
             else:
-                with severing(time_left, partial(self._barrier._sever, db)):
+                with severing(time_left, partial(self._sever, db, session)):
                     result = handler(db, call)
         except Exception as error:
             if call._is_late:

@@ -5,7 +5,7 @@ MIDDLEWARE = ["treaty.django.route_middleware", ...]
 """
 
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import cache, partial, wraps
@@ -431,15 +431,20 @@ class Barrier(_barrier.Barrier[BaseDatabaseWrapper]):
             for statement in statements:
                 cursor.execute(statement)
 
-    def _sever(self, db: BaseDatabaseWrapper) -> None:
+    async def _kill_statement(self, session: str) -> None:
+        with closing(connections[self._using]):  # the thread ends here, and no request closes its connection
+            await super()._kill_statement(session)
+
+    def _sever(self, db: BaseDatabaseWrapper) -> bool:
         raw = db.connection
-        super()._sever(raw)
+        is_severed = super()._sever(raw)
         if pool := getattr(db, "pool", None):
             # As db.close(), but the flags come first, so that the handler cannot connect again in between.
             db.closed_in_transaction = db.needs_rollback = True
             with raw.lock:
                 raw.pgconn.finish()
             pool.putconn(raw)
+        return is_severed
 
     @contextmanager
     def transaction(self) -> Iterator[BaseDatabaseWrapper]:

@@ -235,8 +235,8 @@ class Barrier(_barrier.Barrier[Connection]):
     def _check_flushed(self, db: Connection) -> None:
         _session.check_flushed(db)
 
-    def _sever(self, db: Connection) -> None:
-        sever_connection(db.connection)
+    def _sever(self, db: Connection) -> bool:
+        return sever_connection(db.connection)
 
     @contextmanager
     def transaction(self) -> Iterator[Connection]:

@@ -23,7 +23,7 @@ def deadline_of(headers: Mapping[str, str]) -> float | None:
 
 
 def _cancel_statement(connection: Any) -> None:
-    """Cancels the running statement, during which PostgreSQL ignores a disconnect. MySQL's drivers have no such call."""
+    """Cancels the running statement, during which PostgreSQL ignores a disconnect."""
     try:
         if hasattr(connection, "cancel_safe"):
             connection.cancel_safe(timeout=_CANCEL_TIME_S)
@@ -33,16 +33,17 @@ def _cancel_statement(connection: Any) -> None:
         log.warning("cannot cancel the statement of a handler that has exceeded its timeout: %s", error)
 
 
-def sever_connection(connection: Any) -> None:
-    """Makes the server roll back a DBAPI connection that another thread may be using. SQLite has no socket."""
+def sever_connection(connection: Any) -> bool:
+    """Disconnects a DBAPI connection that another thread may be using. False if it has no socket, as SQLite's."""
     owner = getattr(connection, "_sock", connection)  # PyMySQL has no fileno()
     if not hasattr(owner, "fileno"):
-        return
+        return False
     with socket.socket(fileno=os.dup(owner.fileno())) as duplicate:
         _cancel_statement(connection)  # first, because a pooler forgets the cancel key of a closed connection
         duplicate.shutdown(socket.SHUT_RDWR)
     if hasattr(connection, "detach"):  # the proxy of SQLAlchemy's pool, which frees its place
         connection.detach()
+    return True
 
 
 @contextmanager

@@ -169,6 +169,15 @@ public final class Barrier {
         return response;
     }
 
+    /** Returns a task that ends the connection's statement on MySQL, through another connection. */
+    Runnable statementKiller(Connection connection) throws SQLException {
+        String session = new BarrierTables(new Sql(connection), table).session();
+        return session == null ? () -> { } : () -> transact("cancelling a late statement", tables -> {
+            tables.killStatement(session);
+            return null;
+        });
+    }
+
     private Response success(Key key, Object result) {
         if (Boolean.FALSE.equals(result)) {
             throw new FalseResultException("the participant's " + key.op() + " has returned false, which counts as a failure;"

@@ -18,6 +18,8 @@ final class BarrierTables {
             + " WHEN set_config('synchronous_commit', 'on', true) = 'on' THEN now() END";
     private static final int PURGE_MAX = 10_000;
 
+    private static final int NO_SUCH_THREAD = 1094;
+
     private final Sql sql;
     private final String table;
     private final String results;
@@ -62,6 +64,27 @@ final class BarrierTables {
 
     String ownId() {
         return ownId;
+    }
+
+    /** Returns the id of a MySQL session and its server, or null on PostgreSQL. */
+    String session() throws SQLException {
+        return sql.isPostgres() ? null : sql.query("SELECT CONCAT(CONNECTION_ID(), ' ', @@hostname, ':', @@port)");
+    }
+
+    /** Ends the statement of another {@link #session()}, during which MySQL ignores a disconnect. */
+    void killStatement(String session) throws SQLException {
+        String[] other = session.split(" ", 2);
+        String server = session().split(" ", 2)[1];
+        if (!server.equals(other[1])) { // its sessions have the same ids
+            throw new SQLException("the pool has led to " + server + ", not to " + other[1]);
+        }
+        try {
+            sql.update("KILL CONNECTION " + Long.parseLong(other[0]));
+        } catch (SQLException e) {
+            if (e.getErrorCode() != NO_SUCH_THREAD) {
+                throw e;
+            }
+        }
     }
 
     /** Inserts the call's rows. It does not wait long for the same call in another process. */

@@ -30,14 +30,18 @@ final class Deadline {
         return Duration.ofNanos(Math.max(0, nanos - System.nanoTime()));
     }
 
-    /** Runs the work of `op` on its connection. It throws Exceeded in place of any late result or failure. */
-    Object limit(String op, Connection connection, Computation<Object, Exception> work) throws Exception {
+    /**
+     * Runs the work of `op` on its connection. It throws Exceeded in place of any late result or failure.
+     * `kill` ends that connection's statement from another one.
+     */
+    Object limit(String op, Connection connection, Runnable kill, Computation<Object, Exception> work)
+            throws Exception {
         if (left().isZero()) {
             throw new Exceeded(op, null);
         }
         Object result;
         try {
-            result = interrupting(() -> disconnect(connection), work);
+            result = interrupting(() -> disconnect(connection, kill), work);
         } catch (Exception e) {
             throw left().isZero() ? new Exceeded(op, e) : e;
         }
@@ -74,7 +78,7 @@ final class Deadline {
     }
 
     /** The abort makes the server roll back, and the close frees the place in the pool. */
-    private static void disconnect(Connection connection) {
+    private static void disconnect(Connection connection, Runnable kill) {
         try {
             Hook.cancelStatement(connection);
         } catch (SQLException | RuntimeException e) {
@@ -91,6 +95,14 @@ final class Deadline {
         } catch (SQLException | RuntimeException ignored) {
             // a pool tries to roll the aborted connection back
         }
+        // Last, and in its own thread, because it may need that place.
+        Thread.startVirtualThread(() -> {
+            try {
+                kill.run();
+            } catch (RuntimeException e) {
+                Coordinator.LOG.log(Level.WARNING, "cannot cancel a statement that has exceeded its timeout", e);
+            }
+        });
     }
 
     /** Its text has none of the user's data, so operators may see it. */

@@ -100,7 +100,9 @@ public final class Participant {
         Deadline deadline = Deadline.of(headers.apply(Deadline.HEADER));
         Barrier.Response response = barrier.call(key, requireTry, (connection, json) -> {
             var call = new Call(key, headers, body, connection, json, deadline);
-            return deadline == null ? operation.run(call) : deadline.limit(key.op(), connection, () -> operation.run(call));
+            return deadline == null ? operation.run(call)
+                    : deadline.limit(key.op(), connection, barrier.statementKiller(connection),
+                            () -> operation.run(call));
         });
         if (provider == null || response.status() != 200 || !TCC_OPS.contains(key.op())) {
             return response;

@@ -927,7 +927,7 @@ static const struct {
 	  "                      server\n"
 	  "  --no-native         return to PL/pgSQL, which needs no library; without\n"
 	  "                      these options, the choice stays\n"
-	  "  --allow-publication  install although a publication is FOR ALL TABLES\n"
+	  "  --allow-publication  let a publication include the undo images, from now on\n"
 	  "  --wait TIME         for a busy table or an undecided transaction (default:\n"
 	  "                      30s), or on MySQL for sessions to end (2s); then exit\n"
 	  "                      with 5\n"

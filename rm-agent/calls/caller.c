@@ -217,7 +217,9 @@ static int judge_in_transaction(const struct treaty_call *call, int status,
 		scope_conflict(s, 0, treaty_last_error());
 		return E_CONFLICT;
 	}
-	if (lacks_receipt(call, status, v)) {
+	/* A fallback would hide a refused write, as it would a missing receipt. */
+	if (lacks_receipt(call, status, v) ||
+	    (v->has_refused && call->may_write)) {
 		cannot_commit = tx->began || work_key_fail(tx, call->name);
 		rc = explain(E_ROLLED_BACK, call, status, v);
 		/* The application needs the decline's reason, which is in the body. */

@@ -74,12 +74,13 @@ TREATY_API int treaty_call_start(struct treaty *t, const char *method,
  *
  * TREATY_OK             the status can be believed. It may be 0 or an error, so
  *                       check it, and any error code in the body
- * TREATY_E_ROLLED_BACK  a success had no receipt: the transaction cannot commit
+ * TREATY_E_ROLLED_BACK  a success had no receipt, or a call that may write was
+ *                       refused: the transaction cannot commit
  * TREATY_E_CONFLICT     the callee met a lock conflict: the transaction cannot
  *                       commit, and treaty_retry() repeats it
- * TREATY_E_DENIED       the callee's route does not join, and has refused to read
- *                       or write. In a public request that owes a receipt, also a
- *                       success without one
+ * TREATY_E_DENIED       the callee's route does not join, and has refused a read,
+ *                       or a public request's write. In a public request that
+ *                       owes a receipt, also a success without one
  * TREATY_E_TIMEOUT, TREATY_E_STATE, …  the receipt could not be reported
  */
 TREATY_API int treaty_call_end(struct treaty_call *call, int status,

@@ -108,7 +108,7 @@ func (c *Call) Check(r Response) ([]string, error) {
 		err := fmt.Errorf("treaty: %s has refused a read or write, because its route does not join the transaction;"+
 			" let that route join, or call it with treaty.Outside(ctx) if a rollback may miss its work."+
 			" A login check's read counts too, also before a 403 or 404", c.name)
-		if needsReceipt {
+		if c.mayWrite { // a fallback would hide a refused write
 			err = c.failScope(err)
 		}
 		return nil, s.noteRefusal(err)

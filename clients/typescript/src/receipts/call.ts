@@ -66,7 +66,7 @@ export class ServiceCall {
 				`${this.#name} has refused a read or write: its route does not join the transaction; ` +
 				'make that route join, or call it in outside() if a rollback may miss its work. ' +
 				"A login check's read counts too, also before a 403 or 404";
-			const error = needsReceipt ? await this.#failScope(why) : new RejectedError(why, { xid, code: 'would_escape' });
+			const error = this.writes ? await this.#failScope(why) : new RejectedError(why, { xid, code: 'would_escape' });
 			throw noteRefusal(this.#unjoined, error);
 		}
 		const receipt = wire.parseReceipt(headers.get(wire.RECEIPT_HEADER));

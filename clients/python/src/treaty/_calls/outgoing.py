@@ -92,7 +92,7 @@ class Outgoing:
         keys = parse_receipt(headers.get(RECEIPT_HEADER.lower()), self.token)
         self.keys = keys or []
         refusal = self.note_refusal(headers)
-        if keys is not None or not success or not self._may_write:
+        if keys is not None or not (success or refusal and xid) or not self._may_write:
             if refusal:
                 raise Diagnosis(refusal, xid=xid)
             return
@@ -101,7 +101,7 @@ class Outgoing:
                 f"{self._name} met a lock conflict; run the transaction again", xid=xid, code="lock_conflict"
             )
         has_thrown = not refusal and headers.get(THROWN_HEADER.lower()) == self.token
-        why = refusal or self._explain_missing_receipt(success, has_thrown, cause)
+        why = refusal or self._explain_missing_receipt(success or "", has_thrown, cause)
         if not xid:
             if binding.execution:
                 binding.execution.has_escaped = True

@@ -59,7 +59,8 @@ class _Rpc:
                 return
             if code != grpc.StatusCode.OK:
                 self.outgoing.note_conflict(marks)
-                self.outgoing.note_refusal(marks)
+                if (refusal := self.outgoing.note_refusal(marks)) and binding.xid:
+                    binding.lose(refusal)
                 if binding.xid and (is_stream or binding.closing):
                     subject = "the stream" if is_stream else "an unawaited call to"
                     binding.lose(f"{subject} {self._method} ended with {code.name}")

@@ -77,7 +77,7 @@ public final class OutgoingCall {
         if (token == null) {
             return null;
         } else if (token.equals(header.apply(Http.REFUSED_HEADER))) {
-            return scope.receipts().markRefused(refused(success));
+            return scope.receipts().markRefused(refused());
         }
         List<String> found = Receipts.keysOf(header.apply(Http.RECEIPT_HEADER), token);
         if (found != null) {
@@ -102,7 +102,7 @@ public final class OutgoingCall {
         return thrown ? declined() : fail(missingReceipt(name));
     }
 
-    private TreatyException refused(boolean success) {
+    private TreatyException refused() {
         if (readOnly) {
             String refusal = name + " is refused, because it writes: " + Escapes.PARTICIPANT_REMEDY;
             Coordinator.LOG.log(Level.WARNING, refusal); // a fallback may hide the error
@@ -111,7 +111,7 @@ public final class OutgoingCall {
         String text = name + " is refused: its route writes or reads, but does not join the transaction. Let it join (in"
                 + " Spring, @JoinsTransaction(required = false)), or call it in Treaty.outside if a rollback may miss its work."
                 + " A login check's read counts too, also before a 403 or 404";
-        return success && mayWrite ? fail(text) : new RejectedException(text, scope.xid(), null, null);
+        return mayWrite ? fail(text) : new RejectedException(text, scope.xid(), null, null);
     }
 
     /** Returns null once the transaction certainly cannot commit, so that the code gets the response. */

@@ -127,6 +127,8 @@ def export(tree: Path) -> Path:
     replace(tree, "world.py", "/proxy/treaty-proxy", "/bin/treaty-proxy")  # the release's build had a link there
     # As the changelog says, targets without receipts are declared: the mock's relays drop them.
     replace(tree, "world.py", '"--http-targets",', '"--no-receipt-targets", world.peer.url, "--http-targets",')
+    # As the changelog says, tokens that steer the same work get one name: the cases begin some with the local token.
+    replace(tree, "world.py", '"label": "cases"', '"label": "local"')
     # Python 3.15 takes this argument of sqlite3.connect() only by name.
     replace(tree, "world.py", '"/sqlite.db", LIMIT_S', '"/sqlite.db", timeout=LIMIT_S')
     replace(tree, "python/on_wsgi.py", 'ENV["SQLITE_PATH"], 60', 'ENV["SQLITE_PATH"], timeout=60')

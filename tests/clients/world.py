@@ -64,7 +64,8 @@ class Coordinator(Treatyd):
         return super().start().listening(self.http)
 
     def service_token(self):
-        return self.api("tokens", {"label": "cases", "scopes": ["service"]})["token"]
+        """It has the local token's name, so the service owns what a case begins through api()."""
+        return self.api("tokens", {"label": "local", "scopes": ["service"]})["token"]
 
     def begin(self):
         return self.api("transactions", {"name": "case", "timeout_ms": 600000})["xid"]

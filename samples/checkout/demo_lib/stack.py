@@ -455,7 +455,7 @@ class Stack:
         """A line that tells admin how to log in. Only a terminal gets the password."""
         for path in glob.glob(f"{glob.escape(self.dir)}/*/admin-password"):
             with open(path, encoding="ascii") as f:
-                password = f.read() if sys.stdout.isatty() else f"in {path}"
+                password = f.read() if os.isatty(1) else f"in {path}"
             return f"Log in as admin with the one-time password {password}\n"
         return ""
 

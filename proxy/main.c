@@ -3,6 +3,7 @@
 #include "base/credential.h"
 #include "base/log.h"
 #include "base/os/clock.h"
+#include "base/os/log_queue.h"
 #include "base/sidecar/exporter.h"
 #include "base/sidecar/secret.h"
 #include "proxy/dev/dev.h"
@@ -49,8 +50,7 @@ static const char usage[] =
 
 static void write_log_line(void *ctx, const char *line, size_t len)
 {
-	(void)ctx;
-	(void)fwrite(line, 1, len, stderr);
+	log_queue_put(ctx, (struct bytes){ (const uint8_t *)line, len });
 }
 
 static void print_error(const struct proxy_config *c, struct buf *why)

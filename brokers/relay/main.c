@@ -1,6 +1,7 @@
 /* treaty-relay: takes Treaty's messages to brokers. */
 #include "base/log.h"
 #include "base/os/clock.h"
+#include "base/os/log_queue.h"
 #include "base/sidecar/exporter.h"
 #include "base/sidecar/secret.h"
 #include "brokers/relay/check.h"
@@ -35,8 +36,7 @@ static const char usage[] =
 
 static void to_log(void *ctx, const char *line, size_t len)
 {
-	(void)ctx;
-	(void)fwrite(line, 1, len, stderr);
+	log_queue_put(ctx, (struct bytes){ (const uint8_t *)line, len });
 }
 
 static int complain(const struct buf *why)
@@ -128,6 +128,7 @@ static int run_relay(const char *path)
 	(void)sigaddset(&signals, SIGINT);
 	(void)sigaddset(&signals, SIGTERM);
 	(void)sigprocmask(SIG_BLOCK, &signals, NULL);
+	log_set_sink(log_queue_put, NULL); /* libtreaty has a log of its own */
 	exporter_init(&exporter);
 	buf_init(&why, &mem_heap);
 	if (load_and_start(&r, path, NULL, &exporter, &status_ms, &why) != OK) {

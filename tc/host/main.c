@@ -1,4 +1,5 @@
 /* treatyd, the coordinator's daemon. */
+#include "base/os/log_queue.h"
 #include "tc/host/environment.h"
 #include "tc/host/server.h"
 
@@ -77,6 +78,7 @@ static int act(enum config_action action, struct config *c,
 		buf_put_text(text, "configuration is good\n");
 		break;
 	case CONFIG_RUN:
+		log_set_sink(log_queue_put, NULL);
 		log_set_level((enum log_level)c->log_level);
 		warn_of_ignored(c, args);
 		if (!c->core_dumps)

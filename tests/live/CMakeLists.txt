@@ -265,6 +265,7 @@ target_link_libraries(xa_job PRIVATE treaty_agent PkgConfig::PQ)
 live_script(xa_agent ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy> $<TARGET_FILE:xa_job>)
 live_script(proxy_deadlocks_my ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_roles_my ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
+live_script(stalled_log ${treatyd} $<TARGET_FILE:treaty-proxy> $<TARGET_FILE:treaty-relay>)
 live_script(agents_tls ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>
             $<TARGET_FILE:treaty-relay>)
 live_script(proxy_pg ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)

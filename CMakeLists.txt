@@ -30,7 +30,6 @@ set(TREATY_FOLDERS base base/wire base/myclient base/net sqlparse undo rm-agent
 if(TREATY_PROGRAMS)
   pkg_check_modules(MHD REQUIRED IMPORTED_TARGET libmicrohttpd)
   pkg_check_modules(CURL REQUIRED IMPORTED_TARGET libcurl)
-  pkg_check_modules(INIH REQUIRED IMPORTED_TARGET inih)
   pkg_check_modules(SYSTEMD REQUIRED IMPORTED_TARGET libsystemd)
   pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
   pkg_check_modules(ZLIB REQUIRED IMPORTED_TARGET zlib)

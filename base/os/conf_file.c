@@ -3,8 +3,10 @@
 #include "base/conf/conf_line.h"
 
 #include <errno.h>
+#include <stdio.h>
 
-char *conf_file_gets(char *line, int size, FILE *file)
+/* fgets() that also ends a line at CR or CRLF, and gives '\n' for them. */
+static char *get_line(char *line, int size, FILE *file)
 {
 	int n = 0, c = 0;
 
@@ -19,31 +21,43 @@ char *conf_file_gets(char *line, int size, FILE *file)
 	return n > 0 ? line : NULL;
 }
 
-int conf_file_read(const char *path, size_t line_max, int *number,
-		   conf_line_fn *on_line, void *ctx)
+static int fail_to_read(const char *path, struct buf *why)
+{
+	buf_printf(why, "%s: cannot be read: %s", path, strerror(errno));
+	return E_IO;
+}
+
+int conf_file_read(const char *path, int *number, conf_line_fn *on_line,
+		   void *ctx, struct buf *why)
 {
 	FILE *file = fopen(path, "re");
 	char line[CONF_LINE_MAX + 2];
-	int rc = OK, error;
+	int rc = OK;
 
-	REQUIRE(line_max <= CONF_LINE_MAX);
-	if (!file)
-		return E_IO;
 	*number = 0;
-	while (rc == OK && conf_file_gets(line, sizeof line, file)) {
+	if (!file)
+		return fail_to_read(path, why);
+	while (rc == OK && get_line(line, sizeof line, file)) {
 		char *text = line + (conf_skip_blanks(line) - line);
 
 		++*number;
-		if (strcspn(line, "\n") > line_max)
-			rc = E_LIMIT;
-		else if (*text != '\0' && *text != '#' && *text != ';')
+		if (strncmp(line, "\xff\xfe", 2) == 0 ||
+		    strncmp(line, "\xfe\xff", 2) == 0) {
+			buf_printf(why,
+				   "%s: the file is UTF-16; save it as UTF-8",
+				   path);
+			rc = E_INVALID;
+		} else if (strcspn(line, "\n") > CONF_LINE_MAX) {
+			buf_printf(why, "%s:%d: a line longer than %d bytes",
+				   path, *number, CONF_LINE_MAX);
+			rc = E_INVALID;
+		} else if (*text != '\0' && *text != '#' && *text != ';') {
 			rc = on_line(ctx, text, text > line);
+		}
 	}
-	error = errno;
-	if (ferror(file))
-		rc = E_IO;
+	if (rc == OK && ferror(file))
+		rc = fail_to_read(path, why);
 	(void)fclose(file);
 	explicit_bzero(line, sizeof line); /* a URL may hold a password */
-	errno = error;
 	return rc;
 }

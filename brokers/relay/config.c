@@ -8,9 +8,7 @@
 #include "brokers/relay/setting.h"
 
 #include <ctype.h>
-#include <errno.h>
 
-#define LINE_BYTES_MAX 198
 #define CLUSTERS_MAX   64
 #define PROPERTIES_MAX 64
 #define TOPICS_MAX     4000 /* an agent offers no more */
@@ -307,17 +305,9 @@ static void check_clusters(struct state *st)
 
 static int read_file(struct state *st)
 {
-	int rc = conf_file_read(st->c->path, LINE_BYTES_MAX, &st->line,
-				read_line, st);
+	const int rc =
+		conf_file_read(st->c->path, &st->line, read_line, st, st->why);
 
-	if (rc == E_IO) {
-		buf_printf(st->why, "%s: cannot be read: %s", st->c->path,
-			   strerror(errno));
-		return E_IO;
-	}
-	if (rc == E_LIMIT)
-		return config_error(st, "a line longer than %d characters",
-				    LINE_BYTES_MAX);
 	if (rc != OK)
 		return rc;
 	end_section(st);

@@ -1,5 +1,5 @@
 treaty_folder(tc_host LIBS tc_door tc_store tc_core tc_auth treaty_wire treaty_base
-                           PkgConfig::INIH PkgConfig::SYSTEMD PkgConfig::SODIUM
+                           PkgConfig::SYSTEMD PkgConfig::SODIUM
                            PkgConfig::CURL
                            Threads::Threads)
 get_target_property(sources tc_host SOURCES)

@@ -13,8 +13,6 @@
 #include "tc/store/remote/store_group.h"
 
 #include <ctype.h>
-#include <errno.h>
-#include <ini.h>
 #include <stdio.h>
 #include <time.h>
 #include <unistd.h>
@@ -84,16 +82,13 @@ void config_free(struct config *c)
 
 /* ---- the file ---- */
 
-struct ini_state {
+struct file_state {
 	struct config *c;
 	const char *path;
-	FILE *file;
 	struct buf *error;
-	const char **seen; /* names, to find what is given twice */
+	bool *seen;       /* beside `settings` */
+	const char *name; /* of the last setting, or NULL */
 	int line;
-	struct buf value; /* of this line, as conf_value() reads it */
-	int rc;
-	bool too_long;
 };
 
 static int unknown(struct buf *error, const char *where, const char *name)
@@ -103,151 +98,79 @@ static int unknown(struct buf *error, const char *where, const char *name)
 	return E_INVALID;
 }
 
-static int on_pair(struct ini_state *st, const char *section, const char *name,
-		   const char *value)
+static int apply_line(struct file_state *st, const char *where,
+		      const char *value)
 {
-	const struct setting *s = setting_find(bytes_of(name));
-	struct buf where, why;
-
-	buf_init(&where, st->c->arena.mem);
-	buf_init(&why, st->c->arena.mem);
-	buf_printf(&where, "%s:%d", st->path, st->line);
-	if (section[0] != '\0') {
-		buf_printf(st->error,
-			   "%s: there are no [sections]; remove [%s]",
-			   buf_text(&where), section);
-		st->rc = E_INVALID;
-	} else if (!s) {
-		if (!setting_is_removed(bytes_of(name)))
-			st->rc = unknown(st->error, buf_text(&where), name);
-	} else if (st->seen[s - settings] && s->type != SET_WORDS) {
-		buf_printf(st->error,
-			   "%s: %s is given twice (or a line "
-			   "starts with a blank)",
-			   buf_text(&where), name);
-		st->rc = E_INVALID;
-	} else {
-		st->rc = st->seen[s - settings]
-				 ? setting_add(st->c, &st->c->arena, s, value)
-				 : setting_parse(st->c, &st->c->arena, s, value,
-						 &why);
-		st->seen[s - settings] = s->name;
-		if (st->rc != OK)
-			buf_printf(st->error, "%s: %s", buf_text(&where),
-				   buf_text(&why));
-	}
-	buf_fini(&where);
-	buf_fini(&why);
-	return st->rc == OK;
-}
-
-static int ini_pair(void *ctx, const char *section, const char *name,
-		    const char *value)
-{
-	struct ini_state *st = ctx;
-
-	(void)value;
-	if (st->rc == OK)
-		st->rc = buf_error(&st->value);
-	if (st->rc != OK)
-		return 0; /* the first error is the one that is told */
-	return on_pair(st, section, name, buf_text(&st->value));
-}
-
-static void line_fails(struct ini_state *st, const char *why)
-{
-	if (st->rc != OK)
-		return;
-	buf_printf(st->error, "%s:%d: %s", st->path, st->line, why);
-	st->rc = E_INVALID;
-}
-
-/* An indented line goes on with the setting before it, unless it has one of its
- * own. */
-static bool goes_on(const char *line, const char *text)
-{
-	struct bytes name = { (const uint8_t *)text, 0 };
-
-	while (isalnum((unsigned char)text[name.len]) ||
-	       text[name.len] == '_' || text[name.len] == '-')
-		name.len++;
-	return text > line && !setting_find(name) && !setting_is_removed(name);
-}
-
-/* The library finds sections and names; what stands behind them we read. */
-static void read_line(struct ini_state *st, char *line)
-{
-	const char *text = conf_skip_blanks(line);
-	const char *why, *sep = strpbrk(text, "=:");
-	int rc = OK;
-
-	buf_clear(&st->value);
-	if (strncmp(line, "\xff\xfe", 2) == 0 ||
-	    strncmp(line, "\xfe\xff", 2) == 0)
-		line_fails(st, "the file is UTF-16; save it as UTF-8");
-	if (strchr("#;[", *text)) /* or nothing at all */
-		sep = NULL;
-	else if (st->line > 1 && goes_on(line, text))
-		sep = text - 1;
-	if (sep)
-		rc = conf_value(&st->value, sep + 1, &why);
-	if (rc != OK)
-		line_fails(st, why);
-	if (sep && sep < text) {
-		line[0] = ' '; /* whatever kind of blank it was */
-		return;
-	}
-	memmove(line, text, strlen(text) + 1);
-	for (char *p = line; sep && *p != '=' && *p != ':'; p++)
-		if ((unsigned char)*p >= 0x80) /* a blank, or no name of ours */
-			*p = ' ';
-}
-
-static char *ini_line(char *text, int size, void *ctx)
-{
-	struct ini_state *st = ctx;
-	char *got = conf_file_gets(text, size, st->file);
-	size_t len = got ? strlen(got) : 0;
+	const struct setting *s = setting_find(bytes_of(st->name));
 	struct buf why;
+	int rc;
 
-	if (!got)
-		return NULL;
-	st->line++;
-	if (len + 1 == (size_t)size && got[len - 1] != '\n') {
-		buf_init(&why, st->c->arena.mem);
-		buf_printf(&why, "a line longer than %d characters", size - 2);
-		line_fails(st, buf_text(&why));
-		buf_fini(&why);
+	if (!s)
+		return setting_is_removed(bytes_of(st->name))
+			       ? OK
+			       : unknown(st->error, where, st->name);
+	if (st->seen[s - settings] && s->type != SET_WORDS) {
+		buf_printf(
+			st->error,
+			"%s: %s is given twice (or a line starts with a blank)",
+			where, st->name);
+		return E_INVALID;
 	}
-	read_line(st, got);
-	return got;
+	buf_init(&why, &st->c->arena.as_mem);
+	rc = st->seen[s - settings]
+		     ? setting_add(st->c, &st->c->arena, s, value)
+		     : setting_parse(st->c, &st->c->arena, s, value, &why);
+	st->seen[s - settings] = true;
+	if (rc != OK)
+		buf_printf(st->error, "%s: %s", where, buf_text(&why));
+	return rc;
+}
+
+/* An indented line goes on with the setting before it, unless it has one of its own. */
+static int read_line(void *ctx, char *text, bool indented)
+{
+	struct file_state *st = ctx;
+	struct bytes name = { (const uint8_t *)text, 0 };
+	const char *rest = text, *why = NULL;
+	struct buf where, value;
+	int rc;
+
+	buf_init(&where, &st->c->arena.as_mem);
+	buf_printf(&where, "%s:%d", st->path, st->line);
+	while (isalnum(name.data[name.len]) || text[name.len] == '_' ||
+	       text[name.len] == '-' || text[name.len] == '.')
+		name.len++;
+	if (!indented || !st->name || setting_find(name) ||
+	    setting_is_removed(name)) {
+		rest = conf_skip_blanks(text + name.len);
+		if (*text == '[')
+			why = "there are no [sections]; remove this line";
+		else if (*rest != '=' && *rest != ':')
+			why = "neither a comment nor name = value";
+		rest += !why;
+		st->name = arena_text(&st->c->arena, name);
+	}
+	buf_init(&value, st->c->arena.mem);
+	if (why || conf_value(&value, rest, &why) != OK) {
+		buf_printf(st->error, "%s: %s", buf_text(&where), why);
+		rc = E_INVALID;
+	} else {
+		rc = st->name && buf_error(&value) == OK
+			     ? apply_line(st, buf_text(&where),
+					  buf_text(&value))
+			     : E_NOMEM;
+	}
+	buf_fini(&value);
+	return rc;
 }
 
 static int read_file(struct config *c, const char *path, struct buf *error)
 {
-	struct ini_state st = { .c = c, .path = path, .error = error };
-	int line;
+	struct file_state st = { .c = c, .path = path, .error = error };
 
 	st.seen = arena_array(&c->arena, n_settings, sizeof *st.seen);
-	if (!st.seen)
-		return E_NOMEM;
-	st.file = fopen(path, "re");
-	if (!st.file) {
-		buf_printf(error, "%s: cannot be read: %s", path,
-			   strerror(errno));
-		return E_IO;
-	}
-	buf_init(&st.value, c->arena.mem);
-	line = ini_parse_stream(ini_line, &st, ini_pair, &st);
-	if (st.rc == OK)
-		st.rc = buf_error(&st.value);
-	buf_fini(&st.value);
-	(void)fclose(st.file);
-	if (st.rc != OK || line == 0)
-		return st.rc;
-	buf_printf(error, "%s:%d: neither a comment nor name = value", path,
-		   line);
-	return E_INVALID;
+	return st.seen ? conf_file_read(path, &st.line, read_line, &st, error)
+		       : E_NOMEM;
 }
 
 /* ---- environment ---- */
@@ -333,20 +256,17 @@ static int set_port(struct flags *f, const char *value)
 					.size = sizeof(uint64_t),
 					.max = 65534 };
 	uint64_t port;
-	struct buf text;
+	char text[32];
 	int rc = setting_parse(&port, &f->c->arena, &number, value, f->error);
 
 	if (rc != OK)
 		return rc;
-	buf_init(&text, f->c->arena.mem);
-	buf_printf(&text, "tcp://127.0.0.1:%u", (unsigned)port);
-	f->c->agents_listen = arena_text(&f->c->arena, buf_bytes(&text));
-	buf_clear(&text);
-	buf_printf(&text, "127.0.0.1:%u", port ? (unsigned)port + 1 : 0);
-	f->c->http_listen = arena_text(&f->c->arena, buf_bytes(&text));
-	rc = buf_error(&text);
-	buf_fini(&text);
-	return f->c->agents_listen && f->c->http_listen ? rc : E_NOMEM;
+	(void)snprintf(text, sizeof text, "tcp://127.0.0.1:%u", (unsigned)port);
+	f->c->agents_listen = arena_text(&f->c->arena, bytes_of(text));
+	(void)snprintf(text, sizeof text, "127.0.0.1:%u",
+		       port ? (unsigned)port + 1 : 0);
+	f->c->http_listen = arena_text(&f->c->arena, bytes_of(text));
+	return f->c->agents_listen && f->c->http_listen ? OK : E_NOMEM;
 }
 
 /* The first flag of a list replaces the value from the file or the environment, and further

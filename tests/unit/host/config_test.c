@@ -141,7 +141,7 @@ static void test_an_error_names_file_line_key_and_what_is_allowed(void **state)
 	assert_refused(f, "retry_max = 1s\nretry_max = 2s\n", NULL, NULL,
 		       buf_text(&want));
 	buf_clear(&want);
-	buf_printf(&want, "%s:2: there are no [sections]", f->path);
+	buf_printf(&want, "%s:1: there are no [sections]", f->path);
 	assert_refused(f, "[core]\nretry_max = 1s\n", NULL, NULL,
 		       buf_text(&want));
 	buf_fini(&want);
@@ -198,16 +198,16 @@ static void test_what_is_around_a_value_is_no_part_of_it(void **state)
 	assert_refused(f, NULL, LIST("--config", f->path), NULL, "UTF-16");
 }
 
-static void test_a_line_that_is_too_long_is_not_cut(void **state)
+static void test_a_long_line_is_read_whole_or_refused(void **state)
 {
 	struct fixture *f = *state;
 	struct buf text;
 
 	buf_init(&text, &mem_heap);
-	buf_put_text(&text, "log_level = info\nagents_listen = tcp://");
-	for (int i = 0; i < 300; i++)
-		buf_put_char(&text, 'a');
-	buf_put_text(&text, ":1\n");
+	buf_printf(&text, "log_level = info\ndata_dir = /%03000d", 0);
+	assert_int_equal(read_all(f, buf_text(&text), NULL, NULL), OK);
+	assert_int_equal(strlen(f->c->data_dir), 3001);
+	buf_printf(&text, "%070000d\n", 0);
 	assert_refused(f, buf_text(&text), NULL, NULL, ":2: a line longer");
 	buf_fini(&text);
 }
@@ -488,7 +488,7 @@ int main(void)
 		T(test_units_and_words),
 		T(test_an_error_names_file_line_key_and_what_is_allowed),
 		T(test_what_is_around_a_value_is_no_part_of_it),
-		T(test_a_line_that_is_too_long_is_not_cut),
+		T(test_a_long_line_is_read_whole_or_refused),
 		T(test_what_is_out_of_bounds_or_no_number_is_refused),
 		T(test_where_traces_and_alerts_go_is_checked),
 		T(test_values_that_contradict_each_other_are_refused),

@@ -281,6 +281,7 @@ struct peer_up {
 	size_t n_resources;
 	struct bytes databases; /* their names in order, each ended by a tab */
 	bool stands_in; /* for the XA programs of those databases; see peers.h */
+	bool has_problem; /* it has reported one, such as a lost database */
 };
 
 /* ---- events ---- */

@@ -233,25 +233,28 @@ static int copy_error(const struct core *c, struct bytes *out,
 	return model_dup(out, c->mem, model_cut(error, c->config.text_max));
 }
 
-/* The transaction whose compensation this answers; 0 if it is another command, or late. */
-static uint64_t undone_gtx(const struct core *c, const struct peer *p,
-			   const struct branch_done *done)
+/* The job that this answers; NULL if it is late. */
+static const struct job *find_answered(const struct peer *p,
+				       const struct branch_done *done)
 {
-	if (!p || done->type == COMMAND_COMMIT)
-		return 0;
 	LIST_EACH(node, &p->flight) {
 		const struct job *j = CONTAINER_OF(node, struct job, at);
 
 		if (j->command == done->command)
-			return j->undoes ? hooks_of(c, j)->gtx(j) : 0;
+			return j;
 	}
-	return 0;
+	return NULL;
 }
 
 int handle_done(struct core *c, const struct branch_done *done)
 {
 	struct peer *p = peers_find(&c->peers, done->peer);
-	const uint64_t undone = undone_gtx(c, p, done);
+	const struct job *j = p ? find_answered(p, done) : NULL;
+	const uint64_t undone = j && j->undoes && done->type != COMMAND_COMMIT
+					? hooks_of(c, j)->gtx(j)
+					: 0;
+	/* The job may end with its answer. The peer keeps the resource if it has it. */
+	const struct resource *resource = j ? j->lane->resource : NULL;
 	bool failed = health_failed(done, undone != 0);
 	struct bytes error = { 0 };
 	int rc = OK;
@@ -270,6 +273,7 @@ int handle_done(struct core *c, const struct branch_done *done)
 		health_did(&p->health, c->wall_ms);
 	if (undone)
 		health_undid(&p->health, c->wall_ms, undone, failed);
+	peers_note_answer(&c->peers, p, resource, failed);
 	peers_trust(&c->peers, p); /* it does answer */
 	return OK;
 }

@@ -11,7 +11,8 @@
  *   I1  n_in_flight is the length of flight
  *   I2  a lane with something waiting has no peer with a free place that may
  *       take it, unless that peer is ready (peers_next() will come to it)
- *   I3  n_own counts the links of the lane's resource to its application
+ *   I3  n_own counts the links of the lane's resource to its application, and
+ *       n_doubted a resource's doubted links
  *   I4  an origin has a peer of its own, and no other link, exactly while it
  *       has lanes; n_agents counts the peers that were not made up
  */
@@ -22,6 +23,8 @@ struct peer_link {
 	struct peer *peer;
 	struct resource *resource;
 	bool stands_in; /* counts neither in n_own nor as an offer */
+	bool doubted;
+	bool failed; /* its last answer */
 };
 
 #define LINK_OF_PEER(node)     CONTAINER_OF(node, struct peer_link, of_peer)
@@ -175,14 +178,18 @@ static void resource_put(struct peers *ps, struct resource *r)
 	mem_free(ps->mem, r);
 }
 
+static bool is_own(const struct peer_link *link, const struct lane *lane)
+{
+	return !link->stands_in &&
+	       bytes_equal(link->peer->application, lane->application);
+}
+
 static size_t count_own(const struct lane *lane)
 {
 	size_t n = 0;
 
 	LIST_EACH(node, &lane->resource->links)
-		n += !LINK_OF_RESOURCE(node)->stands_in &&
-		     bytes_equal(LINK_OF_RESOURCE(node)->peer->application,
-				 lane->application);
+		n += is_own(LINK_OF_RESOURCE(node), lane);
 	return n;
 }
 
@@ -296,16 +303,43 @@ static bool is_called(struct bytes resource)
 	return url_is_http(resource) || is_saga_target(resource);
 }
 
-static bool serves(const struct peer_link *link, const struct lane *lane)
+static bool has_undoubted_own(const struct lane *lane)
 {
-	const struct peer *p = link->peer;
+	if (lane->resource->n_doubted == 0)
+		return lane->n_own > 0;
+	LIST_EACH(node, &lane->resource->links)
+		if (!LINK_OF_RESOURCE(node)->doubted &&
+		    is_own(LINK_OF_RESOURCE(node), lane))
+			return true;
+	return false;
+}
 
+static bool is_eligible(const struct peer_link *link, const struct lane *lane)
+{
 	if (link->stands_in)
 		return !lane->at && lane->n_own == 0;
-	if (peer_is_url(p->id) ||
-	    bytes_equal(p->application, lane->application))
+	if (peer_is_url(link->peer->id) || is_own(link, lane))
 		return true;
-	return lane->at && (lane->n_own == 0 || lane->application.len == 0);
+	return lane->at &&
+	       (lane->application.len == 0 || !has_undoubted_own(lane));
+}
+
+static bool has_sound_peer(const struct lane *lane)
+{
+	LIST_EACH(node, &lane->resource->links) {
+		const struct peer_link *link = LINK_OF_RESOURCE(node);
+
+		if (!link->doubted && !link->failed && !link->peer->suspect &&
+		    is_eligible(link, lane))
+			return true;
+	}
+	return false;
+}
+
+static bool serves(const struct peer_link *link, const struct lane *lane)
+{
+	return is_eligible(link, lane) &&
+	       !(link->doubted && has_sound_peer(lane));
 }
 
 bool lane_served(const struct lane *lane)
@@ -369,13 +403,20 @@ static void wake_lanes_of(struct peers *ps, struct resource *r)
 			wake(ps, LANE_OF(node));
 }
 
-static bool has_resource(const struct peer *p, const struct resource *r)
+static struct peer_link *find_link(const struct peer *p,
+				   const struct resource *r)
 {
 	LIST_EACH(node, &p->links)
-		if (LINK_OF_PEER(node)->resource == r &&
-		    !LINK_OF_PEER(node)->stands_in)
-			return true;
-	return false;
+		if (LINK_OF_PEER(node)->resource == r)
+			return LINK_OF_PEER(node);
+	return NULL;
+}
+
+static bool has_resource(const struct peer *p, const struct resource *r)
+{
+	const struct peer_link *link = find_link(p, r);
+
+	return link && !link->stands_in;
 }
 
 bool lane_known_to(const struct lane *lane, const struct peer *p)
@@ -411,7 +452,8 @@ static struct peer *find_instance(const struct peers *ps,
 
 		if (!p->suspect && bytes_equal(p->instance, instance) &&
 		    bytes_equal(p->application, lane->application) &&
-		    has_resource(p, lane->resource))
+		    has_resource(p, lane->resource) &&
+		    !find_link(p, lane->resource)->doubted)
 			return p;
 	}
 	return NULL;
@@ -501,6 +543,22 @@ void peers_back(struct peers *ps, struct peer *p, struct list *node)
 	make_ready(ps, p);
 }
 
+void peers_note_answer(struct peers *ps, struct peer *p,
+		       const struct resource *r, bool failed)
+{
+	struct peer_link *link = find_link(p, r);
+
+	if (!link)
+		return;
+	link->failed = failed;
+	if (link->doubted && !failed) {
+		link->doubted = false;
+		link->resource->n_doubted--;
+	}
+	if (failed && link->resource->n_doubted > 0)
+		wake_lanes_of(ps, link->resource);
+}
+
 void peers_suspect(struct peer *p)
 {
 	p->suspect = true;
@@ -558,6 +616,7 @@ static void withdraw(struct peers *ps, struct peer *p)
 		struct peer_link *link = LINK_OF_PEER(node);
 
 		list_remove(&link->of_resource);
+		link->resource->n_doubted -= link->doubted;
 		if (!link->stands_in)
 			adjust_own(link->resource, p->application, false);
 		/* Others may have come to serve it. */
@@ -634,6 +693,8 @@ static int stage_links(struct peers *ps, const struct peer_up *up,
 		}
 		list_append(links, &link->of_peer);
 	}
+	LIST_EACH(node, links)
+		LINK_OF_PEER(node)->doubted = up->has_problem;
 	return OK;
 }
 
@@ -659,6 +720,7 @@ static void link_all(struct peers *ps, struct peer *p, struct list *links)
 		link->peer = p;
 		list_append(&p->links, &link->of_peer);
 		list_append(&r->links, &link->of_resource);
+		r->n_doubted += link->doubted;
 		if (link->stands_in)
 			continue;
 		r->last_agent = NULL;
@@ -923,7 +985,11 @@ void peers_check(const struct peers *ps)
 	for (struct map_node *n = map_next(&ps->resources, NULL); n;
 	     n = map_next(&ps->resources, n)) {
 		struct resource *r = CONTAINER_OF(n, struct resource, by_name);
+		size_t n_doubted = 0;
 
+		LIST_EACH(node, &r->links)
+			n_doubted += LINK_OF_RESOURCE(node)->doubted;
+		REQUIRE(n_doubted == r->n_doubted); /* I3 */
 		LIST_EACH(node, &r->lanes)
 			check_lane(ps, LANE_OF(node));
 		check_origin(r);

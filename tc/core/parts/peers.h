@@ -15,6 +15,10 @@
  *    for it alone goes back to the lanes, and of these it gets one at a time,
  *    and only what nobody healthy has a place for, which would wait anyway.
  *    So a black hole holds up nobody, and is asked again if need be.
+ *  - A peer that reports a problem is doubted for each of its resources, until a command
+ *    of that resource succeeds there or it comes anew. It gets nothing that a sound peer
+ *    serves: one that is not doubted, not suspect, and whose last such command succeeded.
+ *    If all of an application's own peers are doubted, others serve its AT lanes.
  *  - A resource that is an origin ("http://…") is nobody's to offer, or an agent
  *    could take other services' calls. While there are lanes of it, it has a
  *    peer of its own, made up (peer_is_url), that takes what is in them, whatever
@@ -54,6 +58,7 @@ struct resource {
 	struct map_node by_name;
 	struct bytes name; /* owned */
 	size_t refs;       /* links and lanes */
+	size_t n_doubted;  /* of its links */
 	struct list links;
 	struct list lanes;
 	struct peer *called; /* an origin's own peer, else NULL */
@@ -173,6 +178,10 @@ struct list *peers_next(struct peers *ps, struct peer **to);
 void peers_sent(struct peer *p, struct list *node);
 /* Answered, lost or not wanted any more: a place is free again. */
 void peers_back(struct peers *ps, struct peer *p, struct list *node);
+
+/* It has answered a command of that resource. */
+void peers_note_answer(struct peers *ps, struct peer *p,
+		       const struct resource *r, bool failed);
 
 void peers_suspect(struct peer *p);
 void peers_trust(struct peers *ps, struct peer *p);

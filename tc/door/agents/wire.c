@@ -36,7 +36,8 @@ static int up_of(struct event *out, const struct msg *m, uint64_t peer,
 				    .resources = m->list,
 				    .n_resources = m->n_list,
 				    .databases = m->sql,
-				    .stands_in = m->existed };
+				    .stands_in = m->existed,
+				    .has_problem = m->text.len > 0 };
 	return OK;
 }
 

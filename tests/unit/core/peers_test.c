@@ -98,6 +98,98 @@ static void test_a_suspect_gets_nothing_that_a_healthy_one_can_take(
 	rig_stop(&r);
 }
 
+static struct peer *up_with_problem(struct rig *r, uint64_t id,
+				    const char *application)
+{
+	const struct bytes resources[] = { BYTES("R"), BYTES("S") };
+	const struct peer_up u = { .peer = id,
+				   .application = bytes_of(application),
+				   .instance =
+					   id == 1 ? BYTES("i1") : BYTES("i"),
+				   .resources = resources,
+				   .n_resources = 2,
+				   .has_problem = true };
+	struct peer *p;
+
+	assert_int_equal(peers_up(&r->ps, &u, &p), OK);
+	return p;
+}
+
+/* Who answers the next command, in that way. */
+static struct peer *answer_next(struct rig *r, const struct peer *failing)
+{
+	struct list node;
+	struct peer *p;
+
+	queue(r, &node);
+	p = send_next(r, &node);
+	REQUIRE(p);
+	peers_back(&r->ps, p, &node);
+	peers_note_answer(&r->ps, p, r->lane->resource, p == failing);
+	assert_null(send_next(r, NULL));
+	return p;
+}
+
+static void test_who_reports_a_problem_is_the_last_resort(void **state)
+{
+	struct list nodes[PLACES + 1];
+	struct peer *cut, *good;
+	struct rig r;
+
+	(void)state;
+	rig_start(&r);
+	cut = up_with_problem(&r, 1, "app");
+	good = up(&r, 2, "R");
+	for (size_t i = 0; i < ARRAY_LEN(nodes); i++)
+		queue(&r, &nodes[i]);
+	for (size_t i = 0; i < PLACES; i++)
+		assert_ptr_equal(send_next(&r, &nodes[i]), good);
+	assert_null(send_next(&r, NULL)); /* not even when the other is full */
+	peers_back(&r.ps, good, &nodes[0]);
+	assert_ptr_equal(send_next(&r, &nodes[PLACES]), good);
+	for (size_t i = 1; i < ARRAY_LEN(nodes); i++)
+		peers_back(&r.ps, good, &nodes[i]);
+
+	/* The other fails silently, and the problem was another database's. */
+	for (int i = 0; i < 3; i++)
+		(void)answer_next(&r, good);
+	assert_ptr_equal(answer_next(&r, good), cut);
+
+	/* Each has lost another database. */
+	(void)up_with_problem(&r, 1, "app");
+	(void)up_with_problem(&r, 2, "app");
+	(void)answer_next(&r, cut);
+	(void)answer_next(&r, cut);
+	for (int i = 0; i < 5; i++)
+		assert_ptr_equal(answer_next(&r, cut), good);
+
+	assert_ptr_equal(up(&r, 1, "R"), cut); /* it has recovered */
+	assert_ptr_equal(answer_next(&r, NULL), cut);
+	rig_stop(&r);
+}
+
+static void test_another_application_takes_over_only_at_branches(void **state)
+{
+	struct peer *cut, *other;
+	struct lane *tcc;
+	struct rig r;
+
+	(void)state;
+	rig_start(&r);
+	tcc = r.lane;
+	cut = up_with_problem(&r, 1, "shop");
+	other = up(&r, 2, "R");
+	for (int at = 0; at <= 1; at++) {
+		assert_int_equal(
+			lane_get(&r.lane, &r.ps, BYTES("R"), BYTES("shop"), at),
+			OK);
+		assert_ptr_equal(answer_next(&r, cut), at ? other : cut);
+		lane_put(&r.ps, r.lane);
+	}
+	r.lane = tcc;
+	rig_stop(&r);
+}
+
 static void test_a_suspect_is_asked_when_the_healthy_are_full(void **state)
 {
 	struct list nodes[PLACES + 3];
@@ -375,6 +467,9 @@ int main(void)
 			test_a_suspect_is_asked_when_the_healthy_are_full),
 		cmocka_unit_test(
 			test_who_becomes_suspect_hands_on_what_it_was_woken_for),
+		cmocka_unit_test(test_who_reports_a_problem_is_the_last_resort),
+		cmocka_unit_test(
+			test_another_application_takes_over_only_at_branches),
 		cmocka_unit_test(test_nothing_waits_that_somebody_may_take),
 		cmocka_unit_test(
 			test_the_last_agent_of_a_resource_outlasts_the_churn),

@@ -268,9 +268,9 @@ class Participant[DB](Endpoint[DB]):
         if handler is None:  # the provider does all the work
             return b"{}"
         session = None if call.time_left is None else await self._barrier._mysql_session(db)
-        time_left = call.time_left
+        time_left, starts_late = call.time_left, call._is_late
         try:
-            if call._is_late:
+            if starts_late:
                 result = None
             elif self._is_async:
                 try:

@@ -488,11 +488,12 @@ class Barrier(_barrier.Barrier[psycopg.Connection[Any]]):
         self._pool = pool
         self._leases: WeakKeyDictionary[psycopg.Connection[Any], Callable[[], None]] = WeakKeyDictionary()
 
-    def _sever(self, db: psycopg.Connection[Any]) -> None:
+    def _sever(self, db: psycopg.Connection[Any]) -> bool:
         super()._sever(db)
         with db.lock:
             db.pgconn.finish()
         self._leases[db]()  # the pool replaces a closed connection
+        return True
 
     @contextmanager
     def transaction(self) -> Iterator[psycopg.Connection[Any]]:

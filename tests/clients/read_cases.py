@@ -83,7 +83,7 @@ def a_plain_read_is_repeated_within_its_local_transaction(s: Service, hook: str)
         first.hold()
         with ThreadPoolExecutor(1) as pool:
             running = pool.submit(fetch, s.url + "/run", {"steps": [block(step)], "client": {}})
-            first.db.await_session("query ~ 'before_read' AND wait_event = 'PgSleep'")
+            first.db.await_session("query ~ 'before_(read|statement)' AND wait_event = 'PgSleep'")
             second.hold()
             s.tc.decide(first.holder, "commit")
             first.db.await_session("query ~ 'after_read' AND wait_event = 'PgSleep'")

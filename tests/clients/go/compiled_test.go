@@ -86,7 +86,8 @@ func (d tapped) read(ctx context.Context, query string, args ...any) (result str
 	} else if err != nil {
 		result = err.Error()
 	}
-	return result, bytes.Contains(d.sent, []byte("_text($1, ")) && !bytes.Contains(d.sent, []byte("before_read"))
+	return result, bytes.Contains(d.sent, []byte("_text($1, ")) && !bytes.Contains(d.sent, []byte("before_read")) &&
+		!bytes.Contains(d.sent, []byte("before_statement"))
 }
 
 func (d tapped) expect(t *testing.T, ctx context.Context, expected, query string, args ...any) (compiled bool) {

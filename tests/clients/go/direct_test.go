@@ -223,7 +223,7 @@ func outlastsHolder(t *testing.T, add func(ctx context.Context, query, id string
 	must(connect(t, serverURL).Exec(treaty.WithXID(background, holder), "UPDATE items SET n = 50 WHERE id = $1", p))
 	done := make(chan error)
 	go func() {
-		for value(admin, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND query ~ 'n [+] 1|before_read'") == "0" {
+		for value(admin, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND query ~ 'n [+] 1|before_(read|statement)'") == "0" {
 			time.Sleep(5 * time.Millisecond)
 		}
 		done <- client.Rollback(background, holder, "test")

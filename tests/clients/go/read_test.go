@@ -136,7 +136,7 @@ func TestAReadInAutocommitGetsTheRestoredValue(t *testing.T) {
 		go func() {
 			done <- newClient().Transaction(background, name, func(ctx context.Context) error { return readers[name](ctx, held, &n) })
 		}()
-		awaitSession(t, admin, "wait_event = 'PgSleep' AND query ~ 'treaty_at.(before|after)_read|FROM items'")
+		awaitSession(t, admin, "wait_event = 'PgSleep' AND query ~ 'treaty_at.(before|after)_(read|statement)|FROM items'")
 		undo()
 		err := <-done
 		same(t, fmt.Sprint(name, n, err), fmt.Sprint(name, 7, nil))

@@ -206,7 +206,7 @@ def test_a_plain_read_is_repeated_without_the_hook(w: Any) -> None:
                 first, xid = s.hold(), s.begin(client)
                 run(client, "BEGIN")
                 running = threads.submit(client.attempt, f"SELECT sum(n) {into} FROM item WHERE id < 3")
-                await_session(s, running, "wait_event = 'PgSleep' AND query ~ 'before_read'")
+                await_session(s, running, "wait_event = 'PgSleep' AND query ~ 'before_(read|statement)'")
                 with closing(s.db.joined(second := w.begin())) as holder:
                     holder.sql("UPDATE item SET n = 7 WHERE id = 2")
                 w.finish(first, "commit")

@@ -156,7 +156,7 @@ void relay_settings_print(struct buf *out)
 		"# or any of tls.ca_file, tls.cert_file and tls.key_file, TLS is mandatory.\n"
 		"\n# [amqp://shop] takes the same settings, weak_durability, and these. bound_queues\n"
 		"# lists the queues behind the exchanges in topics.\n"
-		"#\n# vhost = /\n# bound_queues =\n#\n"
+		"#\n# vhost = /\n# bound_queues = \n#\n"
 		"# With tls.ca_file, or tls.verify = none, TLS is mandatory.\n"
 		"\n# [rocketmq://mq] takes the same settings; address lists the name servers. For a\n"
 		"# topic on several brokers, fix the queues over which keys are spread:\n"

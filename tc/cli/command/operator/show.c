@@ -773,6 +773,12 @@ static void print_advice(struct cli *c, const cJSON *tx,
 		false; /* a bypassed row stays dirty even with its after image */
 	const cJSON *branch;
 
+	if (json_flag(tx, "status_only")) {
+		buf_put_text(
+			&c->out,
+			"\nit belongs to another service; to see more, use a token of scope read\n");
+		return;
+	}
 	advise_all_prepared(c, tx);
 	if (json_flag(tx, "finished")) {
 		advise_orphans(c, tx);

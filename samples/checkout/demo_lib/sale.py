@@ -139,11 +139,7 @@ class SaleStack(Stack):
         console = ask("GET", self.url["treatyd"] + "/")[0] != 404
         return (
             "\nStill running. "
-            + (
-                f"The console is at {self.url['treatyd']}/\n{self.login_hint()}"
-                if console
-                else ""
-            )
+            + (f"The console is at {self.url['treatyd']}/\n{self.login_hint()}" if console else "")
             + (
                 "Try in another terminal:\n"
                 f"""  curl -s {self.url["shop"]}/stock -d '{{"item":"hat","quantity":1}}'\n"""

@@ -194,9 +194,9 @@ for (const [name, [create, ...pages]] of Object.entries(frameworks)) {
 			const stranger = await pay(`${area}/pay?stranger`);
 			assert.equal(stranger.includes('was declined'), name === 'Koa' || name === 'Fastify', area);
 			assert.equal(await pay(`${area}/pay`), 'committed');
-			assert.match(await pay(`${area}/pay?write=${id}&crash`), /receipt/);
+			assert.match(await pay(`${area}/pay?write=${id}&crash`), area === '/public' ? /does not join/ : /receipt/);
 		}
-		assert.match(await pay(`/public/pay?write=${id}`), /without a receipt/);
+		assert.match(await pay(`/public/pay?write=${id}`), /refused a read or write/);
 		assert.deepEqual([await pay(`/joined/pay?write=${id}`), await count(id)], ['committed', 1]);
 		await assert.rejects(
 			treaty.transaction('read', () => post('/public/pay?read')),

@@ -158,7 +158,7 @@ async def _checked(response: Any, binding: Binding, io: AsyncIO) -> Any:
             return _answer(exception_answer(binding, error))
     status = response.status_code
     streams = response.streaming and (getattr(response, "file_to_stream", None) is None or binding.streams)
-    if status < 400 and (why := binding.unfinished(final=not response.streaming)):
+    if (status < 400 or binding.refusal) and (why := binding.unfinished(final=not response.streaming)):
         await end_execution(binding, io, failed=True)
         return _answer(refuse_success(binding, why))
     if execution:

@@ -147,7 +147,7 @@ func tokenSource(token, file string) func() (string, error) {
 		if err != nil {
 			return "", fmt.Errorf("reading the token: %w", err)
 		}
-		words := strings.Fields(string(text))
+		words := strings.Fields(strings.TrimPrefix(string(text), "\ufeff"))
 		if len(words) == 0 {
 			return "", fmt.Errorf("the token file %s is empty", file)
 		}

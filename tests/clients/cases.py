@@ -410,7 +410,7 @@ def a_retry_reads_the_token_file_again(s):
     token = path.read_text()
 
     def restart(forward):
-        path.write_text(token)
+        path.write_text(token, "utf-8-sig", newline="\r\n")  # as an editor on Windows saves it
 
     path.write_text("tty_expired")
     try:

@@ -123,10 +123,10 @@ class Coordinator:
             token, path = os.environ.get("TREATY_TOKEN"), os.environ.get("TREATY_TOKEN_FILE")
         if not token and path:
             with open(path, "rb", buffering=0) as file:
-                token = "".join(file.read().decode("latin-1").split()[:1])
+                token = "".join(file.read().decode("utf-8-sig", "replace").split()[:1])
         if token and not re.fullmatch(r"[!-~]+", token.strip()):
             # http.client would reject it too, but would quote it.
-            raise ValueError("the Treaty token contains a space or a control character")
+            raise ValueError("the Treaty token is not printable ASCII, or its file is UTF-16")
         return {"Authorization": "Bearer " + token.strip()} if token else {}
 
     def _send(

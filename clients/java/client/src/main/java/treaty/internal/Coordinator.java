@@ -233,7 +233,7 @@ public final class Coordinator {
         }
         String word;
         try {
-            word = (token != null ? token : Files.readString(tokenFile)).strip().split("\\s")[0];
+            word = (token != null ? token : Files.readString(tokenFile)).replace("\uFEFF", "").strip().split("\\s")[0];
         } catch (IOException e) {
             throw new IOException("cannot read the token: " + e, e);
         }

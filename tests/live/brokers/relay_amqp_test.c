@@ -31,7 +31,7 @@ static void write_password(const struct world *w, const char *text)
 {
 	FILE *f = fopen(w->password, "we");
 
-	assert_non_null(f);
+	REQUIRE(f);
 	assert_true(fputs(text, f) >= 0);
 	assert_int_equal(fclose(f), 0);
 	assert_int_equal(chmod(w->password, 0600), 0);

@@ -42,6 +42,7 @@ final class Exchange {
     private volatile Context ofOnce;
     private volatile boolean returned;
     private volatile boolean threw;
+    private volatile boolean hasAnsweredRefusal;
 
     Exchange(HttpServletRequest request, HttpServletResponse response) {
         this.request = new RereadRequest(request);
@@ -146,6 +147,7 @@ final class Exchange {
     void handlerReturned() {
         returned = true;
         beforeBody();
+        beforeEndOfForward(); // its view may be one
     }
 
     /** Records an exception that an exception handler may answer with any status. A missing route is no decline. */
@@ -229,6 +231,35 @@ final class Exchange {
         return earned || !counts;
     }
 
+    /**
+     * Answers in the place of a handler that has had work refused. It may have swallowed the error, as a login does with
+     * its failure counter's. Returns whether that answer has been sent.
+     */
+    private boolean answerRefusal() throws IOException {
+        String refusal = handling.scope().receipts().refusal();
+        if (refusal != null && !hasAnsweredRefusal && !wire.isCommitted()) {
+            hasAnsweredRefusal = true;
+            Coordinator.LOG.log(Level.ERROR, refusal);
+            Once.Response answer = marked(handling.scope(), 500, "Refused", refusal);
+            wire.reset();
+            wire.setContentLength(answer.body().length);
+            send(wire, answer);
+            wire.flushBuffer();
+        }
+        return hasAnsweredRefusal;
+    }
+
+    /** The container closes the response at the end of a forward, so a refusal cannot wait for {@link #finish}. */
+    void beforeEndOfForward() {
+        try {
+            if (handling != null) {
+                answerRefusal();
+            }
+        } catch (IOException e) {
+            Coordinator.LOG.log(Level.DEBUG, "the caller has left before its refusal", e);
+        }
+    }
+
     /** Sends the held response, or else says why the caller cannot count on it. */
     void finish() throws IOException {
         if (handling == null) {
@@ -242,15 +273,11 @@ final class Exchange {
             return;
         }
         response.drain();
-        String refusal = scope.receipts().refusal();
-        if (refusal != null) { // the handler may have swallowed it, as a login does with its failure counter's
+        if (scope.receipts().isRefused()) {
             endWithoutReceipt();
-            Coordinator.LOG.log(Level.ERROR, refusal);
-            if (wire.isCommitted()) {
-                throw new IOException(refusal + "; its response is cut");
+            if (!answerRefusal()) {
+                throw new IOException(scope.receipts().refusal() + "; its response is cut");
             }
-            wire.reset();
-            send(wire, marked(scope, 500, "Refused", refusal));
             return;
         }
         Scope.Problem problem = status < 400 ? response.settle() : null;

@@ -224,6 +224,8 @@ final class HeldResponse extends HttpServletResponseWrapper {
         if (phase != Phase.HOLDING) {
             super.sendRedirect(location);
             return;
+        } else if (scope.receipts().isRefused()) {
+            return; // the exchange answers in its place
         }
         resetBuffer();
         setStatus(SC_FOUND);

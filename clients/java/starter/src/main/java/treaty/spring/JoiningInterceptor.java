@@ -154,6 +154,8 @@ final class JoiningInterceptor implements HandlerInterceptor, WebMvcConfigurer {
         }
         if (Exchange.of(request) != null && isOwnDispatch(request)) {
             Context.PUBLIC.bind();
+        } else if (Exchange.of(request) != null && type == DispatcherType.FORWARD) {
+            Exchange.of(request).beforeEndOfForward();
         }
     }
 }

@@ -69,6 +69,14 @@ int request_deny_key(struct core *c, const struct request *rq)
 		"another service's work has this key; nothing was begun, so choose another key, or " OWNER_REMEDY);
 }
 
+/* A package whose joined block fails rolls the transaction back, and says why. Any participant has
+ * that veto anyway, by reporting failed work. Were it refused, the owner would commit half a block. */
+static bool is_veto(const struct request *rq, const struct gtx *g)
+{
+	return rq->type == RQ_ROLLBACK && rq->peer == 0 && rq->text.len > 0 &&
+	       g->kind == KIND_PLAIN;
+}
+
 /* Whether every caller may ask this. `g` is NULL if the work has completed. A type that is not
  * listed is its owner's alone. */
 static bool is_open_to_all(const struct request *rq, const struct gtx *g)
@@ -86,8 +94,8 @@ static bool is_open_to_all(const struct request *rq, const struct gtx *g)
 	case RQ_COMMIT:
 	case RQ_ROLLBACK:
 		/* A saga's rollback retries its compensation, and its reply has the run. */
-		return !g || (g->status != GTX_BEGIN && g->kind != KIND_SAGA &&
-			      !g->hooks->by_engine);
+		return !g || ((g->status != GTX_BEGIN || is_veto(rq, g)) &&
+			      g->kind != KIND_SAGA && !g->hooks->by_engine);
 	case RQ_CANCEL:
 		return !g || gtx_deciding_rollback(g->status) ||
 		       (rq->remaining && g->rest_cancelled);

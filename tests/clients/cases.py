@@ -303,6 +303,13 @@ def a_swallowed_failure_of_a_nested_block_cannot_commit(s):
 
 
 @case
+def a_swallowed_failure_rolls_back_another_services_transaction(s):
+    xid = s.tc.begin_as("another")
+    s.run(catch(block(FAIL)), xid=xid)
+    same(s.tc.outcome(xid), "Rollbacked")
+
+
+@case
 def a_wrong_token_is_rejected_and_never_shown(s):
     relay = Relay(s.tc)
     same(s.run(block(), error="rejected", coordinator_url=[relay.url], token="tty_hush"), [])

@@ -67,6 +67,11 @@ class Coordinator(Treatyd):
         """It has the local token's name, so the service owns what a case begins through api()."""
         return self.api("tokens", {"label": "local", "scopes": ["service"]})["token"]
 
+    def begin_as(self, label):
+        token = self.api("tokens", {"label": label, "scopes": ["service"]})["token"]
+        body = {"name": "case", "timeout_ms": 600000}
+        return fetch(self.url + "/api/v1/transactions", body, {"Authorization": "Bearer " + token})[1]["xid"]
+
     def begin(self):
         return self.api("transactions", {"name": "case", "timeout_ms": 600000})["xid"]
 

@@ -566,7 +566,7 @@ export class Treaty {
 		if (block) block.failed = true;
 		noteError(currentScope(), error);
 		// The error's message may hold the user's data, so the history gets only its type.
-		const why = error instanceof Error ? error.constructor.name : typeof error;
+		const why = error instanceof Error ? error.constructor.name || 'Error' : typeof error;
 		const state = await this.rollback(xid, { why, waitMs: 3000 }).catch(warn);
 		const scope = currentScope();
 		if (!state && scope?.xid === xid)

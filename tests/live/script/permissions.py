@@ -251,6 +251,16 @@ def each_route_treats_anothers_work_as_its_row_says(w):
             check(route + " shows them the work", route.startswith("POST") or its_work[1] in json.dumps(answer), answer)
         if rule == "once decided":
             check_equal(route + " can be repeated", attempt(route, other, work)[0], 200)
+    for kind, verb, wanted in (
+        ("transactions", "rollback", 200),
+        ("messages", "abort", 403),
+        ("sagas", "rollback", 403),
+    ):
+        path = f"{'messages' if verb == 'abort' else 'transactions'}/{shop.begin(kind)[0]}/{verb}"
+        status, answer = other.ask(path, {"why": "its joined block failed"})
+        check(f"a veto of {kind}", status == wanted and SECRET not in json.dumps(answer), status, answer)
+    message = shop.begin("messages")[0]
+    check_equal("a veto of a message", other.ask(f"transactions/{message}/rollback", {"why": "no"})[0], 403)
     denied = w.api("audit?action=denied&actor=token%20newsletter")
     check("refusals are audited", "POST /api/v1/transactions/" in json.dumps(denied), denied)
 

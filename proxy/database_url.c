@@ -503,7 +503,7 @@ int database_url_parse(struct database_url *out, struct arena *arena,
 	char *dsn = arena_text(arena, bytes_of(url));
 	const char *allow_replica = "0", *wrong;
 
-	*out = (struct database_url){ 0 };
+	*out = (struct database_url){ .name = NULL };
 	if (!dsn ||
 	    cut_parameter(dsn, "password_file=", arena, &out->password_file) !=
 		    OK ||

@@ -8,14 +8,20 @@
 /* fgets() that also ends a line at CR or CRLF, and gives '\n' for them. */
 static char *get_line(char *line, int size, FILE *file)
 {
-	int n = 0, c = 0;
+	int n = 0, c;
 
-	while (n + 1 < size && c != '\n' && (c = getc(file)) != EOF) {
-		if (c == '\r' && (c = getc(file)) != '\n') {
-			(void)ungetc(c, file);
+	while (n + 1 < size && !feof(file) && !ferror(file) &&
+	       (c = getc(file)) != EOF) {
+		if (c == '\r') {
+			const int next = getc(file);
+
+			if (next != '\n' && next != EOF)
+				(void)ungetc(next, file);
 			c = '\n';
 		}
 		line[n++] = (char)c;
+		if (c == '\n')
+			break;
 	}
 	line[n] = '\0';
 	return n > 0 ? line : NULL;

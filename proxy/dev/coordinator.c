@@ -183,7 +183,7 @@ static const char *read_line(const struct dev_coordinator *c, const char *name,
 	if (!file)
 		return NULL;
 	while (!rest && fgets(line, sizeof line, file)) {
-		line[strcspn(line, "\n")] = '\0';
+		*strchrnul(line, '\n') = '\0';
 		if (bytes_has_prefix(bytes_of(line), bytes_of(prefix)))
 			rest = format_text(c, "%s", line + strlen(prefix));
 	}
@@ -264,6 +264,7 @@ static FILE *spawn(const struct dev_coordinator *c, const char *program,
 		    getppid() == parent && dup2(c->lock, STDIN_FILENO) >= 0 &&
 		    dup2(ends[1], STDOUT_FILENO) >= 0 &&
 		    dup2(ends[1], STDERR_FILENO) >= 0)
+			/* NOLINTNEXTLINE(clang-analyzer-optin.taint.GenericTaint): the user's own PATH and variables */
 			(void)execve(path, argv.passed, variables.passed);
 		_exit(EXIT_FAILURE);
 	}

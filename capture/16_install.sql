@@ -76,11 +76,13 @@ BEGIN
   LOOP
     EXECUTE format('ALTER %s OWNER TO %s', object, admin);
   END LOOP;
-  -- The CLI or an agent creates this table later, under default privileges. It is for the readers of the images.
+  -- The CLI or an agent creates this table later, under default privileges. Every role may read it, but only
+  -- phase two writes it.
   FOR object IN
     SELECT treaty_at.grantees(relacl, relowner) FROM pg_class
     WHERE oid = to_regclass('treaty_at.undo_log_identity') AND relowner = admin
     EXCEPT SELECT treaty_at.grantees(relacl, relowner) FROM pg_class WHERE oid = 'treaty_at.change'::regclass
+    EXCEPT SELECT 'PUBLIC'
   LOOP
     EXECUTE 'REVOKE ALL ON treaty_at.undo_log_identity FROM ' || object;
   END LOOP;

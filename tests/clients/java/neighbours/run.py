@@ -274,13 +274,13 @@ def an_answer_in_the_handlers_place_has_no_receipt(bank: Bank) -> None:
         routes.append("rest/" + route)
     for route in routes:
         bank.expect("checkout/" + route, 500, UNTOUCHED, "without a receipt")
-    for route in "read", "hidden-write", "forward":
+    for route in "read", "hidden-write", "forward", "own-block":
         bank.expect("checkout/rest/" + route, 500, UNTOUCHED, "does not join")
 
 
 def a_thrown_decline_passes_breakers_and_fallbacks(bank: Bank) -> None:
     bank.expect("hot-declined", 500, UNTOUCHED, "the balance is too low / null, 0 fallbacks, 0 failures")
-    for route in "rest/too-low", "feign/too-low", "web/too-low", "rest/throws", "rest/own-block":
+    for route in "rest/too-low", "feign/too-low", "web/too-low", "rest/throws":
         bank.expect("checkout/" + route, 500, UNTOUCHED, "was declined")
 
 

@@ -28,6 +28,8 @@ static const struct known {
 	{ CR_SERVER_GONE_ERROR, E_CLOSED, DB_LOST },
 	{ CR_SERVER_LOST, E_CLOSED, DB_LOST },
 	{ CR_SERVER_LOST_EXTENDED, E_CLOSED, DB_LOST },
+	/* Under TLS, Connector/C has this for any failed read or write. */
+	{ CR_SSL_CONNECTION_ERROR, E_CLOSED, DB_LOST },
 	{ CR_COMMANDS_OUT_OF_SYNC, E_STATE, DB_IN_USE },
 	{ CR_OUT_OF_MEMORY, E_NOMEM, DB_OTHER },
 	/* constraints */

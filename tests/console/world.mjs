@@ -34,7 +34,7 @@ function listen(server, port = 0) {
 export async function freePort() {
 	for (;;) {
 		const server = createServer();
-		const port = 10000 + Math.floor(Math.random() * 2000);
+		const port = 10100 + Math.floor(Math.random() * 1900); // fetch() and browsers refuse 10080
 		if (!(await listen(server, port).catch(() => null))) continue;
 		await new Promise((done) => server.close(done));
 		return port;
@@ -113,7 +113,7 @@ export class World {
 			this.said += text;
 		});
 		await until('treatyd', async () => {
-			assert.equal(this.coordinator.exitCode, null, this.said);
+			assert.equal(this.coordinator.exitCode ?? this.coordinator.signalCode, null, this.said);
 			const answer = await fetch(`${this.base}/readyz`).catch(() => null);
 			return answer?.ok;
 		});

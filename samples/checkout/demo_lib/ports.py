@@ -6,7 +6,7 @@ import socket
 # The system gives those from 32768 on to whoever calls somebody, and one of
 # them would take the port of a server that is down for a moment. Database
 # servers for tests are from 12000 on.
-PORTS = range(10000, 12000)
+PORTS = range(10100, 12000)  # browsers and fetch() refuse 10080
 mine: list[socket.socket] = []
 
 

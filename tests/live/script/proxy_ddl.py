@@ -28,7 +28,7 @@ READ_COMMITTED = "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED"
 
 w = ProxyWorld(*sys.argv[1:5], kinds=("mysql",))
 DIRECT = w.dsn["mysql"]
-proxy = w.proxy()
+proxy = w.proxy(databases=[DIRECT + "?ssl=0"])  # without that option, the server would count each connection twice
 PROXIED = proxy.dsn["mysql"]
 admin, migrator = Client(DIRECT), Client(DIRECT)
 threads = ThreadPoolExecutor(32)

@@ -141,6 +141,32 @@ EXCEPTION
   WHEN OTHERS THEN RETURN NULL;
 END $$;
 
+-- A text that reads back as the same value, whatever the session's settings.
+CREATE OR REPLACE FUNCTION treaty_at.exact_text(value anyelement) RETURNS text
+LANGUAGE plpgsql STABLE SET extra_float_digits = 3 SET DateStyle = ISO AS $$
+BEGIN
+  RETURN CASE WHEN pg_catalog.num_nulls(value) = 0 THEN pg_catalog.concat(value) END;
+END $$;
+
+-- A query that takes the text's own parameters and calls explain(), for a client that cannot render them.
+-- NULL as for explain(). The text is in hex, so that no driver finds a placeholder in it.
+CREATE OR REPLACE FUNCTION treaty_at.plan_query(statement text, declared oid[] DEFAULT '{}') RETURNS text
+LANGUAGE plpgsql AS $$
+DECLARE
+  types oid[] := pg_catalog.translate(treaty_at.parameter_types(statement, declared), '[]', '{}');
+  texts text[] := '{}';
+BEGIN
+  IF types IS NULL THEN
+    RETURN NULL;
+  END IF;
+  FOR n IN 1..pg_catalog.cardinality(types) LOOP
+    texts[n] := pg_catalog.format('treaty_at.exact_text(CAST($%s AS %s))', n, pg_catalog.format_type(types[n], -1));
+  END LOOP;
+  RETURN pg_catalog.format(
+    $sql$SELECT treaty_at.explain(pg_catalog.convert_from(pg_catalog.decode(%L, 'hex'), 'UTF8'), ARRAY[%s]::pg_catalog.text[], %L)$sql$,
+    pg_catalog.encode(pg_catalog.convert_to(statement, 'UTF8'), 'hex'), pg_catalog.array_to_string(texts, ', '), types);
+END $$;
+
 -- explain() and before_read() in one call. NULL as for the first.
 CREATE OR REPLACE FUNCTION treaty_at.before_statement(statement text, texts text[] DEFAULT '{}',
                                                       declared oid[] DEFAULT '{}')

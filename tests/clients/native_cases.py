@@ -13,7 +13,7 @@ from world import NATIVE, native_library, until
 
 # After a quote, a package only asks whether the function exists.
 PROBE = re.compile(
-    r"EXPLAIN|(?<!')treaty_at\.(?:(?:before|after)_(?:read|text|statement)|explain|parameter_types|compile_text|wait_for_locked_rows)\("
+    r"EXPLAIN|(?<!')treaty_at\.(?:(?:before|after)_(?:read|text|statement)|explain|parameter_types|plan_query|compile_text|wait_for_locked_rows)\("
 )
 
 

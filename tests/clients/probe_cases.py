@@ -127,6 +127,8 @@ def reads_leave_no_value_in_the_statistics(s, hook):
         (f"SELECT n::text FROM badge WHERE name = '{secret}'", []),
         (f"SELECT n::text FROM badge WHERE name = '{secret}' AND id < ? AND ';' <> ''", [["int", "3"]]),
         (f"UPDATE badge SET ok = ? WHERE name = '{secret}' RETURNING n::text", [["bool", "true"]]),
+        # No package has a sure text for this value.
+        (f"SELECT n::text FROM badge WHERE name = '{secret}' AND CAST(? AS jsonb) IS NOT NULL", [["json", '{"a": 1}']]),
     )
     try:
         for track in "top", "all":

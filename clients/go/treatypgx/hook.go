@@ -251,18 +251,26 @@ options:
 		}
 	}
 	return scope.Binding{
-		Query: query, Values: args, Encoder: e.encoder, Inlines: mode == pgx.QueryExecModeSimpleProtocol,
+		Query: query, Values: args, Encoder: e.encoder, Mode: mode, Inlines: mode == pgx.QueryExecModeSimpleProtocol,
 		Rereads: e.kind == single && mode != pgx.QueryExecModeDescribeExec, // see isReplayable
 	}
 }
 
-func (e explainer) Explain(ctx context.Context, index int, sql string) (plan string, err error) {
+func (e explainer) Explain(ctx context.Context, index int, sql string) (string, error) {
 	args := e.args[index]
 	if len(args) == 0 { // pgx may not prepare the statement either
 		return e.Query(ctx, sql)
 	} else if slices.ContainsFunc(args, func(arg any) bool { return !scope.Reusable(arg) }) {
 		return "", nil
 	}
+	return e.queryValue(ctx, sql, args)
+}
+
+func (e explainer) Ask(ctx context.Context, sql string, b scope.Binding) (string, error) {
+	return e.queryValue(ctx, sql, append([]any{b.Mode}, b.Values...))
+}
+
+func (e explainer) queryValue(ctx context.Context, sql string, args []any) (plan string, err error) {
 	rows, err := e.conn.Query(unhooked(ctx), sql, args...)
 	if err != nil {
 		return "", err

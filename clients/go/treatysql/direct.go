@@ -142,6 +142,14 @@ func (c ownConn) Explain(ctx context.Context, _ int, query string) (string, erro
 	return c.queryValue(ctx, query, c.args)
 }
 
+func (c ownConn) Ask(ctx context.Context, query string, b scope.Binding) (string, error) {
+	args := make([]driver.NamedValue, len(b.Values))
+	for i, value := range b.Values {
+		args[i] = driver.NamedValue{Ordinal: i + 1, Value: value}
+	}
+	return c.queryValue(ctx, query, args)
+}
+
 func (c ownConn) queryValue(ctx context.Context, query string, args []driver.NamedValue) (string, error) {
 	result, err := c.query(handled(ctx), query, args)
 	if err != nil {

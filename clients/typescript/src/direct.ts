@@ -23,7 +23,7 @@ import { classify, type Kind, Lock, scansOf, type Text } from './pg-text.js';
 import { ProbeCache } from './probes/cache.js';
 import { fieldsOf, replaces, Savepoints } from './probes/failures.js';
 import { WritingRoutines } from './probes/routines.js';
-import { type BoundText, BYTES_MAX, hasLiteral, hasSureTexts, isCompilable } from './probes/values.js';
+import { type BoundText, BYTES_MAX, hasLiteral, isCompilable, isSendable } from './probes/values.js';
 import type { ValuesOf } from './receipts/swallowed.js';
 import type { Finish, Scope } from './scope.js';
 
@@ -662,13 +662,11 @@ export class DirectSession {
 	/** Explains a text with literals inside capture, and waits. After null, the hook must send the EXPLAIN. */
 	async #beforeStatement(bound: BoundText): Promise<string | null> {
 		const { text, values, declared } = bound;
-		if ((this.target.captureVersion ?? 0) < REREAD_VERSION || !hasLiteral(text) || !hasSureTexts(bound)) return null;
+		if ((this.target.captureVersion ?? 0) < REREAD_VERSION || !hasLiteral(text) || !isSendable(bound)) return null;
 		if (values.length === 0) return this.wire.query('SELECT treaty_at.before_statement($1)::text', [text]);
-		const found = await this.wire.query('SELECT treaty_at.parameter_types($1, $2)', [text, `{${declared.join()}}`]);
-		const types = JSON.parse(found ?? '[]') as number[];
-		const texts = types.length === values.length ? bound.textsAs(types) : undefined;
-		if (texts === undefined) return null;
-		return this.wire.query('SELECT treaty_at.before_statement($1, $2, $3)::text', [text, texts, `{${types.join()}}`]);
+		const query = await this.wire.query('SELECT treaty_at.plan_query($1, $2)', [text, `{${declared.join()}}`]);
+		const plan = query && (await bound.sendWith(query));
+		return plan && this.wire.query('SELECT treaty_at.before_read($1)::text', [plan]);
 	}
 
 	/** Waits for the undecided changes that fit the statement, and returns the call that waits for later ones. */

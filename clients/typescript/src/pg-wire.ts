@@ -197,6 +197,7 @@ export class PgCall implements Call {
 			values,
 			declared: Array.isArray(source.types) ? (source.types as number[]) : [],
 			canDropRows: this.repeatable,
+			sendWith: (other) => this.wire.query(other, values, source.types),
 			// node-pg sends bytes as the binary format of whatever type the parameter has.
 			textsAs: (types) =>
 				values.some((value, i) => value instanceof Uint8Array && types[i] !== BYTEA)

@@ -196,9 +196,9 @@ export class PostgresWire implements Wire {
 		return Promise.resolve();
 	}
 
-	query(text: string, values?: unknown[]): Promise<string | null> {
+	query(text: string, values?: unknown[], oids?: number[]): Promise<string | null> {
 		if (values) {
-			const args = values.map((value) => this.sql.typed(value, UNKNOWN_OID));
+			const args = values.map((value, i) => this.sql.typed(value, oids?.[i] ?? UNKNOWN_OID));
 			return this.track(text, () => this.#value(Object.assign(this.create({ simple: false }, text), { args })));
 		}
 		// The hook's only texts with several statements begin a transaction.
@@ -374,6 +374,7 @@ export class PostgresCall implements Call {
 				values: built.values,
 				declared: built.oids,
 				canDropRows: !query.cursorFn && !query.streaming,
+				sendWith: (other) => this.wire.query(other, built.values, built.oids),
 				textsAs: (types) =>
 					serialize(
 						built.values,

@@ -41,10 +41,14 @@ bool probe_is_needed(struct bytes text)
 		glance_mentions(text, BYTES("TO")));
 }
 
-static struct bytes explain_sql(struct treaty_at *at, struct bytes text)
+/* `query` is a result of plan_query(), or empty. */
+static struct bytes explain_sql(struct treaty_at *at, struct bytes text,
+				struct bytes query)
 {
 	struct buf sql;
 
+	if (query.len > 0)
+		return query;
 	buf_init(&sql, &at->call_arena.as_mem);
 	buf_put_text(&sql, "EXPLAIN (VERBOSE, FORMAT JSON) ");
 	buf_put(&sql, text);
@@ -57,10 +61,9 @@ static struct bytes plan_in(const struct db_result *r)
 }
 
 /* The shapes send a changed text by the extended protocol, which runs no second statement. */
-static int explain(struct treaty_at *at, struct at_run *run, struct bytes text,
+static int explain(struct treaty_at *at, struct at_run *run, struct bytes sql,
 		   struct bytes *plan)
 {
-	const struct bytes sql = explain_sql(at, text);
 	struct at_done done = { 0 };
 	int rc;
 
@@ -105,19 +108,22 @@ static bool has_literal(struct bytes text)
 
 /*
  * Sends both steps for a text with literals, whose EXPLAIN would leave them in pg_stat_statements.
- * *done: it has; otherwise the EXPLAIN must follow. Codes as db_exec().
+ * *done: it has; otherwise the EXPLAIN must follow, or *query in its place if only the server can
+ * render a value. Codes as db_exec().
  */
 static int before_statement(struct treaty_at *at, const struct at_run *run,
 			    struct bytes text, struct db_result *out,
-			    bool *done)
+			    bool *done, struct bytes *query)
 {
 	const size_t n = run->n_params;
 	struct db_stmt stmt = { .n_params = n + 1 };
 	struct value *params;
 	struct buf sql, oids;
+	bool is_rendered = true;
 	int rc;
 
 	*done = false;
+	*query = BYTES("");
 	if (!has_plan(text) || !has_literal(text) || n > PARAMS_MAX ||
 	    capture_state_of(at->resource, false).version < LITERALS_VERSION)
 		return OK;
@@ -132,16 +138,20 @@ static int before_statement(struct treaty_at *at, const struct at_run *run,
 		const bool is_bytes = run->params[i].type == VALUE_BYTES;
 		const uint32_t oid = run->oids ? run->oids[i] : 0;
 
-		if (is_bytes && oid != 0 && oid != BYTEA_OID)
-			return OK;
+		is_rendered &= !is_bytes || oid == 0 || oid == BYTEA_OID;
 		params[i + 1] = run->params[i];
 		buf_printf(&sql, "%s$%zu%s", i > 0 ? ", " : "", i + 2,
 			   is_bytes ? "::pg_catalog.bytea" : "");
 		buf_put_text(&sql, "::pg_catalog.text");
 		buf_printf(&oids, "%s%u", i > 0 ? "," : "",
-			   is_bytes ? BYTEA_OID : oid);
+			   is_bytes && oid == 0 ? BYTEA_OID : oid);
 	}
 	buf_put_text(&sql, "]::pg_catalog.text[], '{");
+	if (!is_rendered) {
+		buf_clear(&sql);
+		buf_put_text(&sql, "SELECT treaty_at.plan_query($1, '{");
+		stmt.n_params = 1;
+	}
 	buf_put(&sql, buf_bytes(&oids));
 	buf_put_text(&sql, "}')::pg_catalog.text");
 	if (buf_error(&sql) != OK || buf_error(&oids) != OK)
@@ -149,8 +159,12 @@ static int before_statement(struct treaty_at *at, const struct at_run *run,
 	stmt.sql = buf_bytes(&sql);
 	stmt.params = params;
 	rc = db_exec(at->db, &stmt, &at->call_arena, out);
-	*done = rc == OK && db_value(out, 0, 0).type != VALUE_NULL;
-	return rc;
+	if (rc != OK || db_value(out, 0, 0).type == VALUE_NULL)
+		return rc;
+	*done = is_rendered;
+	if (!is_rendered)
+		*query = db_value(out, 0, 0).data;
+	return OK;
 }
 
 #define BEFORE_CODE                                                            \
@@ -179,13 +193,16 @@ static int before_read(struct treaty_at *at, struct bytes text,
 int probe_before(struct treaty_at *at, struct at_run *run, struct bytes text,
 		 bool *due)
 {
-	struct bytes plan = BYTES("");
+	struct bytes plan = BYTES(""), query;
 	struct db_result r;
 	bool done;
-	int rc = before_statement(at, run, text, &r, &done);
+	int rc = before_statement(at, run, text, &r, &done, &query);
 
 	if (rc == OK && !done) {
-		rc = has_plan(text) ? explain(at, run, text, &plan) : OK;
+		rc = has_plan(text)
+			     ? explain(at, run, explain_sql(at, text, query),
+				       &plan)
+			     : OK;
 		if (rc != OK)
 			return rc;
 		rc = before_read(at, text, plan, &r);
@@ -199,18 +216,19 @@ int probe_before(struct treaty_at *at, struct at_run *run, struct bytes text,
 int probe_again(struct treaty_at *at, const struct at_run *run,
 		struct bytes text)
 {
-	const struct db_stmt stmt = { .sql = explain_sql(at, text),
-				      .params = run->params,
-				      .n_params = run->n_params };
+	struct db_stmt stmt = { .params = run->params,
+				.n_params = run->n_params };
 	struct db_result r = { 0 };
+	struct bytes query;
 	bool done;
 	int rc;
 
 	if (!probe_is_needed(text))
 		return OK;
-	rc = before_statement(at, run, text, &r, &done);
+	rc = before_statement(at, run, text, &r, &done, &query);
 	if (rc != OK || done)
 		return rc;
+	stmt.sql = explain_sql(at, text, query);
 	r = (struct db_result){ 0 };
 	rc = has_plan(text) ? db_exec(at->db, &stmt, &at->call_arena, &r) : OK;
 	return rc == OK ? before_read(at, text, plan_in(&r), &r) : rc;

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"database/sql/driver"
 	"strconv"
 	"strings"
 	"time"
@@ -10,6 +11,11 @@ import (
 )
 
 type rowScanner interface{ Scan(...any) error }
+
+// document is an application's own type, whose methods a hook does not call.
+type document string
+
+func (d document) Value() (driver.Value, error) { return string(d), nil }
 
 // queryFunc runs one text with values, and returns its first row.
 type queryFunc func(ctx context.Context, text string, values ...any) rowScanner
@@ -29,6 +35,8 @@ func (h hook) runQuery(ctx context.Context, s step) (result string, err error) {
 			values[i] = must(strconv.ParseFloat(value[1], 64))
 		case "time":
 			values[i] = must(time.Parse(time.RFC3339Nano, value[1]))
+		case "json":
+			values[i] = document(value[1])
 		case "bool":
 			values[i] = value[1] == "true"
 		default:

@@ -106,6 +106,7 @@ def effect_sql(xid, op, note):
 def query_of(step: dict[str, Any]) -> tuple[list[str], str, dict[str, Any] | list[dict[str, Any]]]:
     """A hook's arguments for a query step. The marks are %(v0)s, %(v1)s… A batch has a list of values."""
     parsers = {"int": int, "decimal": Decimal, "uuid": uuid.UUID, "time": datetime.fromisoformat, "bool": json.loads}
+    parsers["json"] = lambda text: text.ljust(20_000)  # too long for the package to render
     values = {f"v{n}": parsers.get(kind, str)(text) for n, (kind, text) in enumerate(step["values"])}
     text = step["text"].replace("?", "%({})s").format(*values)
     return [text], step["local"], [values] * step["batch"] if "batch" in step else values

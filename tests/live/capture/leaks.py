@@ -224,8 +224,10 @@ def run_statements(db: Database) -> None:
     proxied.sql(prepare)
     mixed = f"{READS[0]} AND id < $1 AND tenant::bytea <> $2 AND $3::int IS NULL"
     bound = pg_wire.run(mixed, b"\0\0\0\0\0\0\0\2", b"\xff", None, types=(20, 17, 0), formats=(1, 1, 0)) + pg_wire.SYNC
+    point = pg_wire.run(f"{READS[0]} AND $1 ~= point(0, 0)", bytes(16), types=(600,), formats=(1,)) + pg_wire.SYNC
     reads = [lambda xid, text=text: by_library(xid, text) for text in READS]
-    reads += [lambda xid, request=request: by_proxy(xid, request) for request in (*map(pg_wire.query, READS), bound)]
+    requests = *map(pg_wire.query, READS), bound, point
+    reads += [lambda xid, request=request: by_proxy(xid, request) for request in requests]
     for n, read in enumerate(reads):
         for row in 1, 2:
             check_equal(f"read {n} beside the holder of {row}", beside_holder(db, row, read), ("0", row == 1))

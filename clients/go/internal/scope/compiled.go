@@ -29,6 +29,7 @@ type Binding struct {
 	Query   string
 	Values  []any
 	Encoder Encoder // nil if the hook does not know the driver
+	Mode    any     // the driver's option that sends the Values, for Explainer.Ask
 	// Inlines is true if the driver may replace each placeholder with a literal.
 	Inlines bool
 	// Rereads is true if the hook can drop the result and send the query again.
@@ -167,34 +168,73 @@ func (t *literalText) call(first int) string {
 		listParameters("", "", first+1, len(t.types)), strings.ReplaceAll(strings.Trim(fmt.Sprint(t.types), "[]"), " ", ","))
 }
 
-// bindLiteralText returns nil if the query needs its own EXPLAIN. With isStale it can have no plan, because
-// the driver's prepared statement may read a value as another type than capture does; see keepsTypes.
-func (st *Statement) bindLiteralText(conn Conn, b Binding) (_ *literalText, isStale bool, _ error) {
+// hiddenPlan returns a *literalText or a plan for a query with literals, or "" if it can have neither.
+// After nil the query needs its own EXPLAIN. The server renders the values through asker, which may be nil.
+func (st *Statement) hiddenPlan(conn Conn, b Binding, asker Explainer) (any, error) {
 	if !literal.MatchString(b.Query) && !(b.Inlines && len(b.Values) > 0) || !isText(b.Query) {
-		return nil, false, nil
+		return nil, nil
 	}
 	text := &literalText{arguments: []any{b.Query}}
 	if len(b.Values) == 0 {
-		return text, false, nil
-	} else if b.Encoder == nil || len(b.Values) > literalValuesMax ||
-		b.Inlines && len(placeholder.FindAllString(b.Query, -1)) != len(b.Values) { // each literal would get its own type
-		return nil, false, nil
+		return text, nil
 	}
 	types, err := conn.Query(st.ctx, "SELECT treaty_at.parameter_types($1)", b.Query)
-	if err != nil || json.Unmarshal([]byte(types), &text.types) != nil || len(text.types) != len(b.Values) {
-		return nil, false, err
+	if err != nil {
+		return nil, err
+	}
+	isTyped := json.Unmarshal([]byte(types), &text.types) == nil && len(text.types) == len(b.Values)
+	if b.Inlines { // each literal gets its own type
+		isTyped = isTyped && len(placeholder.FindAllString(b.Query, -1)) == len(b.Values)
+	} else if types == "" {
+		return nil, nil // its EXPLAIN fails too
+	} else if d := st.direct; !isTyped || !d.keepsTypes(b.Query, text.types) && !slices.Equal(d.firstTypes[b.Query], text.types) {
+		return "", nil // the driver rewrites the text, or its prepared statement reads a value as another type
+	}
+	if isTyped && text.render(b) {
+		return text, nil
+	} else if asker == nil || slices.ContainsFunc(b.Values, func(value any) bool { return !Reusable(value) }) {
+		return "", nil
+	} else if b.Inlines {
+		sql := fmt.Sprintf("SELECT treaty_at.explain(pg_catalog.format($%d, %s))", len(b.Values)+1, listParameters("", "", 1, len(b.Values)))
+		b.Values = append(slices.Clip(b.Values), asFormat(b.Query))
+		return asker.Ask(st.ctx, sql, b)
+	}
+	sql, err := conn.Query(st.ctx, "SELECT treaty_at.plan_query($1)", b.Query)
+	if err != nil || sql == "" {
+		return "", err
+	}
+	return asker.Ask(st.ctx, sql, b)
+}
+
+// render adds the values to the arguments, and reports whether each has a sure text.
+func (t *literalText) render(b Binding) bool {
+	if b.Encoder == nil || len(b.Values) > literalValuesMax {
+		return false
 	}
 	for i, value := range b.Values {
-		argument, ok := b.Encoder(text.types[i], value)
+		argument, ok := b.Encoder(t.types[i], value)
 		if rendered, _ := argument.(string); !ok || !isText(rendered) {
-			return nil, false, nil
+			return false
 		}
-		text.arguments = append(text.arguments, argument)
+		t.arguments = append(t.arguments, argument)
 	}
-	if d := st.direct; !b.Inlines && !d.keepsTypes(b.Query, text.types) && !slices.Equal(d.firstTypes[b.Query], text.types) {
-		return nil, true, nil
+	return true
+}
+
+// asFormat makes PostgreSQL's format() put a string in place of each placeholder, as pgx does in its simple mode.
+func asFormat(query string) string {
+	var format strings.Builder
+	query = strings.ReplaceAll(query, "%", "%%")
+	l, copied := lexer{rest: query}, 0
+	for token := l.next(); token != ""; token = l.next() {
+		start := len(query) - len(l.rest)
+		if rest := strings.TrimLeft(l.rest, "0123456789"); token == "$" && rest != l.rest {
+			l.rest = rest
+			format.WriteString(query[copied:start-1] + " %" + query[start:len(query)-len(rest)] + "$L ")
+			copied = len(query) - len(rest)
+		}
 	}
-	return text, false, nil
+	return format.String() + query[copied:]
 }
 
 // isText reports whether the server accepts s. Its error must be about the application's own parameter.

@@ -32,6 +32,8 @@ type Explainer interface {
 	// Explain runs sql with the parameters of the call's query at that index, and returns its only value.
 	// It returns "" unless they are all Reusable.
 	Explain(ctx context.Context, index int, sql string) (string, error)
+	// Ask runs sql with the Values of that query's Binding, and returns its only value.
+	Ask(ctx context.Context, sql string, b Binding) (string, error)
 }
 
 // Replayer is a Conn that repeats a call below its driver. It uses the earlier plans, but a compiled probe or the extension leaves none.
@@ -199,11 +201,11 @@ func (st *Statement) explainRequest(conn Conn, hides bool) error {
 	if binding.Query == "" {
 		return nil
 	} else if hides {
-		if text, isStale, err := st.bindLiteralText(conn, binding); isStale || err != nil {
+		if plan, err := st.hiddenPlan(conn, binding, nil); plan != nil || err != nil {
+			if plan != "" && err == nil {
+				st.plans = []any{plan}
+			}
 			return err
-		} else if text != nil {
-			st.plans = []any{text}
-			return nil
 		}
 	}
 	plan, err := conn.(Replayer).ExplainRequest(explainPrefix, binding.Query)
@@ -248,10 +250,8 @@ func (st *Statement) explain(conn Explainer, hides bool) error {
 // planOf returns the plan of the call's query at that index, or a *literalText, or "".
 func (st *Statement) planOf(conn Explainer, index int, hides bool) (any, error) {
 	if hides {
-		if text, isStale, err := st.bindLiteralText(conn, conn.Binding(st.ctx, index, st.queries[index])); isStale || err != nil {
-			return "", err
-		} else if text != nil {
-			return text, nil
+		if plan, err := st.hiddenPlan(conn, conn.Binding(st.ctx, index, st.queries[index]), conn); plan != nil || err != nil {
+			return plan, err
 		}
 	}
 	return conn.Explain(st.ctx, index, explainPrefix+st.queries[index])

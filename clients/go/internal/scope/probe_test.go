@@ -67,3 +67,11 @@ func TestStatementsThatMayChangeTheSession(t *testing.T) {
 		}
 	}
 }
+
+func TestAFormatHasOnlyThePlaceholdersOutsideStringsAndComments(t *testing.T) {
+	query := `SELECT a$1, '$1', $$ $2 $$ FROM t WHERE ($1 IS NULL OR n = $1) AND s LIKE 'a%' AND m =$12 -- $3`
+	want := `SELECT a$1, '$1', $$ $2 $$ FROM t WHERE ( %1$L  IS NULL OR n =  %1$L ) AND s LIKE 'a%%' AND m = %12$L  -- $3`
+	if got := asFormat(query); got != want {
+		t.Errorf("got %s", got)
+	}
+}

@@ -13,6 +13,8 @@ export interface BoundText {
 	declared: number[];
 	/** A further `send()` drops the rows that the last one has held back. */
 	canDropRows: boolean;
+	/** Sends another text with the same parameters, unseen by the application, and returns its first value. */
+	sendWith(text: string): Promise<string | null>;
 	/** Returns a text[] for `Wire.query()`, or undefined if a value has no sure text as its type. */
 	textsAs(types: number[]): unknown;
 }
@@ -35,18 +37,11 @@ export function hasLiteral(text: string): boolean {
 	return /'|\$\D|(?<![\w$])\d/.test(text);
 }
 
-/** As `isCompilable()`, for one use, so the sizes do not matter. */
-export function hasSureTexts({ text, values, declared }: BoundText): boolean {
-	return (
-		[text, ...values].every((value) => bytesOf(value, 1) < Infinity) &&
-		Array.from(declared).every((oid) => oid === oid >>> 0)
-	);
+/** Whether the server accepts the text and its types as arguments. */
+export function isSendable({ text, declared }: BoundText): boolean {
+	return !text.includes('\0') && Array.from(declared).every((oid) => oid === oid >>> 0);
 }
 
-export function isCompilable({ text, values, declared }: BoundText): boolean {
-	return (
-		bytesOf(text, 0) <= BYTES_MAX &&
-		bytesOf(values, 0) <= BYTES_MAX &&
-		Array.from(declared).every((oid) => oid === oid >>> 0)
-	);
+export function isCompilable(bound: BoundText): boolean {
+	return bytesOf(bound.text, 0) <= BYTES_MAX && bytesOf(bound.values, 0) <= BYTES_MAX && isSendable(bound);
 }

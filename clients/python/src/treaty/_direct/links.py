@@ -16,7 +16,7 @@ from .._errors import sqlstate
 from .._io import AsyncIO, BlockingIO
 from .._hook.private import require
 from .sql import Kind
-from .values import SIZE_MAX, TEXT, Bound, Doubt, bind_literals, inferred_text, wire_text
+from .values import LITERAL, SIZE_MAX, TEXT, Bound, Doubt, array_text, bind_literals, inferred_text, wire_text
 
 
 class Status(Enum):
@@ -120,8 +120,11 @@ class Link(ABC):
         """
 
     @abstractmethod
-    async def before_read(self, query: Query, values: Any) -> bool:
-        """Passes the statement's plan to capture's function of that name. The application's cursor stays as it is."""
+    async def before_read(self, query: Query, values: Any, hides: bool = False) -> bool:
+        """Passes the statement's plan to capture's function of that name. The application's cursor stays as it is.
+
+        If it `hides`, a text with literals and parameters is explained by the result of plan_query().
+        """
 
     @abstractmethod
     def bind(self, query: Query, values: Any) -> Bound:
@@ -241,14 +244,20 @@ class PsycopgLink(Link):
             sql = f"{'BEGIN' if wraps else self._connection._get_tx_start_command().decode()}; {sql}"
         return await self._wait(self._query(sql)) is not None
 
-    async def before_read(self, query: Query, values: Any) -> bool:
+    async def before_read(self, query: Query, values: Any, hides: bool = False) -> bool:
         cursor = getattr(query.cursor, "_cursor", query.cursor)  # inside SQLAlchemy's adapter for asyncio
         send = self._pgconn.send_query_params
         require("psycopg", cursor, "_query_cls")  # it knows the cursor's placeholders, and on which side it binds
         bound = cursor._query_cls(import_module("psycopg.adapt").Transformer(cursor))
         bound.convert(query.text, values)
         params = (bound.params, bound.types, bound.formats) if bound.types else (None,)  # or they are in the text
-        plan = await self._wait(self._exchange(send, _EXPLAIN.encode() + bound.query, *params))
+        plan = None
+        if hides and bound.types and LITERAL.search(bound.query.decode("latin-1")):
+            declared = array_text(map(str, bound.types)).encode()
+            ask = b"SELECT treaty_at.plan_query($1, $2)"
+            if sql := await self._wait(self._exchange(send, ask, [bound.query, declared])):
+                plan = await self._wait(self._exchange(send, sql, *params))
+        plan = plan or await self._wait(self._exchange(send, _EXPLAIN.encode() + bound.query, *params))
         return bool(await self._wait(self._exchange(send, b"SELECT treaty_at.before_read($1)", [plan])) == b"t")
 
     def inline(self, query: Query, values: Any) -> str | None:
@@ -329,7 +338,7 @@ class Psycopg2Link(Link):
     async def begin(self, sql: str, wraps: bool) -> bool:
         return self._query("BEGIN; " + sql if wraps else sql) is not None
 
-    async def before_read(self, query: Query, values: Any) -> bool:
+    async def before_read(self, query: Query, values: Any, hides: bool = False) -> bool:
         extensions = self._extensions
         with closing(self._connection.cursor(cursor_factory=extensions.cursor)) as cursor:
             extensions.register_type(extensions.new_type((_JSON_OID,), "PLAN", lambda text, _: text), cursor)
@@ -447,11 +456,18 @@ class AsyncpgLink(Link):
             self._run(lambda _: self._adapter._start_transaction())
         return bool(self._run(lambda raw: raw.execute("BEGIN; " + sql if wraps else sql)) == "SELECT 1")
 
-    async def before_read(self, query: Query, values: Any) -> bool:
+    async def before_read(self, query: Query, values: Any, hides: bool = False) -> bool:
         """Through the adapter's cursor, which names its prepared statements as the engine's pooler needs."""
         with closing(self._adapter.cursor()) as cursor:
-            cursor.execute(_EXPLAIN + query.text, values)
-            plan = cursor.fetchone()[0]
+            plan = None
+            if hides and LITERAL.search(query.text):
+                cursor.execute("SELECT treaty_at.plan_query($1)", (query.text,))
+                if sql := cursor.fetchone()[0]:
+                    cursor.execute(sql, values)
+                    plan = cursor.fetchone()[0]
+            if plan is None:
+                cursor.execute(_EXPLAIN + query.text, values)
+                plan = cursor.fetchone()[0]
             if not isinstance(plan, str):  # SQLAlchemy's codec has parsed it; all conditions are inside strings
                 plan = json.dumps(plan, default=float)
             cursor.execute("SELECT 1 WHERE treaty_at.before_read($1)", (plan,))

@@ -10,13 +10,12 @@ from time import monotonic
 from typing import Any
 
 from .links import Link, Query
-from .values import SIZE_MAX, Bound, array_text, is_plain
+from .values import LITERAL, SIZE_MAX, Bound, array_text, is_plain
 
 ENTRIES_MAX = 1000
 USES_MIN = 3
 FINDS_MAX = 3
 REUSE_TIME, REST_TIME = 60.0, 5.0
-_LITERAL = re.compile(r"'|\$\D|(?<![\w$])\d")
 _UTF8 = re.compile("'?utf[-_]?8'?", re.IGNORECASE)  # PgBouncer reports the client's own spelling
 
 
@@ -65,15 +64,15 @@ async def before_statement(link: Link, query: Query, values: Any) -> bool:
         text = None
     is_due = None
     if text is not None:
-        if _LITERAL.search(text) and "\0" not in text:
+        if LITERAL.search(text) and "\0" not in text:
             is_due = await link.call("before_statement", text, "{}", "text")
-    elif (bound := _bind(link, query, values)) and _LITERAL.search(bound.text):
+    elif (bound := _bind(link, query, values)) and LITERAL.search(bound.text):
         types = bound.declared
         if values and not types:  # the driver renders each value as the type that the server infers
             types = json.loads(await link.call("parameter_types", bound.text, "{}", "oid") or "[]")
         if texts := _texts_of(bound, types):
             is_due = await link.call("before_statement", bound.text, texts, "text", types)
-    return await link.before_read(query, values) if is_due is None else is_due == "true"
+    return await link.before_read(query, values, hides=True) if is_due is None else is_due == "true"
 
 
 async def is_clear(

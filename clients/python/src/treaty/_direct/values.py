@@ -17,6 +17,7 @@ from uuid import UUID
 from .sql import code_of
 
 SIZE_MAX = 16 * 1024  # of a text, and of all its values
+LITERAL = re.compile(r"'|\$\D|(?<![\w$])\d")  # what pg_stat_statements must not keep
 
 UNKNOWN, BOOL, BYTEA, INT8, INT2, INT4, TEXT, FLOAT8, BPCHAR, VARCHAR = 0, 16, 17, 20, 21, 23, 25, 701, 1042, 1043
 DATE, TIME, TIMESTAMP, TIMESTAMPTZ, INTERVAL, NUMERIC, UUID_OID = 1082, 1083, 1114, 1184, 1186, 1700, 2950

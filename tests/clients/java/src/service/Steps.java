@@ -361,6 +361,7 @@ class Steps {
                     case "uuid" -> UUID.fromString(text);
                     case "time" -> OffsetDateTime.parse(text);
                     case "bool" -> Boolean.valueOf(text);
+                    case "json" -> text + " ".repeat(20_000); // too long for a compiled probe
                     default -> text;
                 };
             }).toArray();

@@ -4,6 +4,7 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.Map;
 import org.postgresql.core.BaseConnection;
+import org.postgresql.core.Parser;
 import org.postgresql.core.TransactionState;
 import org.postgresql.jdbc.AutoSave;
 import org.postgresql.jdbc.PreferQueryMode;
@@ -50,6 +51,11 @@ final class Postgres {
     /** The driver sets a savepoint before each statement, and rolls back to it after an error. */
     boolean autosaves() {
         return driver.getAutosave() == AutoSave.ALWAYS;
+    }
+
+    /** Replaces JDBC's escapes, such as {d '2020-01-02'}, as the driver does. */
+    String withoutEscapes(String sql) throws SQLException {
+        return Parser.replaceProcessing(sql, true, driver.getStandardConformingStrings());
     }
 
     /** The driver chooses the size of each fetch itself. */

@@ -11,6 +11,7 @@ import java.util.Collections;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Objects;
 import java.util.function.Supplier;
 import java.util.regex.Pattern;
 import java.util.stream.Collectors;
@@ -273,18 +274,17 @@ final class ReadProbe {
         if (!(count > 0 && postgres.inlinesValues()) && !LITERAL.matcher(query.sql()).find()) {
             return null;
         }
-        String signature = count == 0 ? "" : parameters.signature();
-        String text = signature == null ? null : serverText(query.sql(), parameters != null, postgres.backslashesEscape());
+        String text = serverText(postgres.withoutEscapes(query.sql()), parameters != null, postgres.backslashesEscape());
         if (text == null || count == 0) {
             return text == null ? null : select("SELECT treaty_at.explain(?)", null, text);
         }
-        // With fewer digits, a float's text is rounded. A parameter without a type becomes a text (25) here.
+        // A parameter without a type becomes a text (25) here.
         // The comment gives each list of types its own prepared statement.
         String values = IntStream.rangeClosed(1, count).mapToObj(n -> "? AS v" + n).collect(Collectors.joining(", "));
-        return select("SELECT CASE WHEN pg_catalog.current_setting('extra_float_digits')::int > 0 THEN treaty_at.explain("
-                + "statement, " + listOf("v%d::pg_catalog.text", count) + ", "
-                + listOf("coalesce(nullif(pg_catalog.pg_typeof(v%d)::pg_catalog.oid, 25), 0)", count) + ") END"
-                + " FROM (SELECT " + values + ", ? AS statement) bound -- " + signature.hashCode(), parameters, text);
+        return select("SELECT treaty_at.explain(statement, " + listOf("treaty_at.exact_text(v%d)", count) + ", "
+                + listOf("coalesce(nullif(pg_catalog.pg_typeof(v%d)::pg_catalog.oid, 25), 0)", count) + ")"
+                + " FROM (SELECT " + values + ", ? AS statement) bound -- " + Objects.hashCode(parameters.signature()),
+                parameters, text);
     }
 
     private static String listOf(String element, int count) {

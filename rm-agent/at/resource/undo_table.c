@@ -433,10 +433,10 @@ int undo_table_watch(struct at_resource *r, struct db *db)
 {
 	const enum capture_mode mode = capture_state_of(r, false).mode;
 	uint64_t generation = 0;
+	int rc;
 
 	if (identity_had_capture(r->identity) || r->only_capture) {
-		const int rc = generation_read(r, db, "", &generation);
-
+		rc = generation_read(r, db, "", &generation);
 		if (rc != OK)
 			return resource_fail(db, rc,
 					     "looking for the undo table");
@@ -448,7 +448,16 @@ int undo_table_watch(struct at_resource *r, struct db *db)
 			return OK;
 		}
 	}
-	return undo_table_restore(r, db, r->link.seata || mode != CAPTURE_ON);
+	rc = undo_table_restore(r, db, r->link.seata || mode != CAPTURE_ON);
+	if (rc != OK || r->only_capture || r->log.dialect != DIALECT_POSTGRES)
+		return rc;
+	rc = pg_grants_follow_row_security(db, bytes_of(r->sql.table));
+	if (rc != OK && db_error(db)->class == DB_PERMISSION)
+		return agent_fail(
+			E_DENIED,
+			"pg_read_all_data reads rows in %s that row-level security hides; make the agent's user the owner of that table",
+			r->sql.table);
+	return rc == OK ? OK : resource_fail(db, rc, "securing the undo table");
 }
 
 /* A failure keeps the old generation, which can only make a rollback wait for an operator. */

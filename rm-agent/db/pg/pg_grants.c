@@ -27,6 +27,18 @@
 #define HAS_NO_LOGIN \
 	"NOT EXISTS (SELECT FROM pg_catalog.pg_roles l WHERE l.rolcanlogin" \
 	" AND pg_catalog.pg_has_role(l.oid, r.oid, 'USAGE') AND NOT pg_catalog.pg_has_role(l.oid, t.relowner, 'USAGE'))"
+
+/* Gives the command for the table $1, if that is due. Writers queue behind its wait for the lock. */
+#define SECURE_SQL \
+	"SELECT pg_catalog.format('DO %L', pg_catalog.format('BEGIN SET LOCAL lock_timeout = 100;" \
+	" ALTER TABLE %1$s ENABLE ROW LEVEL SECURITY; DROP POLICY IF EXISTS writers ON %1$s;" \
+	" CREATE POLICY writers ON %1$s USING (EXISTS (SELECT FROM pg_catalog.pg_class t," \
+	" pg_catalog.aclexplode(t.relacl) g WHERE t.oid = %1$L::pg_catalog.regclass AND g.privilege_type = ''INSERT''" \
+	" AND CASE g.grantee WHEN 0 THEN true ELSE pg_catalog.pg_has_role(g.grantee, ''USAGE'') END)); END', $1::text))" \
+	" FROM pg_catalog.pg_class t WHERE t.oid = pg_catalog.to_regclass($1) AND NOT t.relrowsecurity AND EXISTS (" \
+	"SELECT FROM pg_catalog.pg_roles r WHERE CASE WHEN r.oid >= 16384 AND NOT r.rolsuper" \
+	" AND pg_catalog.pg_has_role(r.oid, pg_catalog.to_regrole('pg_read_all_data'), 'USAGE')" \
+	" THEN " HAS_HIDDEN_ROWS " END)"
 /* clang-format on */
 
 static int list_roles(struct db *db, const char *sql, struct bytes table,
@@ -77,6 +89,33 @@ int pg_grants_revoke_defaults(struct db *db, struct bytes table)
 		LOG_INFO(
 			"default privileges on a new table were revoked; grant them to the roles of services",
 			LOG_B("table", table), LOG_B("roles", roles));
+	arena_fini(&arena);
+	return rc;
+}
+
+int pg_grants_follow_row_security(struct db *db, struct bytes table)
+{
+	const struct value param = { VALUE_TEXT, table };
+	const struct db_stmt find = { .sql = BYTES(SECURE_SQL),
+				      .params = &param,
+				      .n_params = 1 };
+	struct db_result due;
+	struct arena arena;
+	int rc;
+
+	arena_init(&arena, &mem_heap, 0);
+	rc = db_exec(db, &find, &arena, &due);
+	if (rc == OK && due.n_rows == 1) {
+		const struct db_stmt secure = {
+			.sql = db_value(&due, 0, 0).data
+		};
+
+		rc = db_exec(db, &secure, &arena, &due);
+		if (rc == OK)
+			LOG_INFO(
+				"the undo table now has row-level security, so the role of pg_dump needs BYPASSRLS",
+				LOG_B("table", table));
+	}
 	arena_fini(&arena);
 	return rc;
 }

@@ -20,4 +20,8 @@ MUST_CHECK int pg_grants_find_exposed(struct db *db, struct bytes table,
  * to readers that lack another table. Other services and backups keep their access. */
 MUST_CHECK int pg_grants_revoke_defaults(struct db *db, struct bytes table);
 
+/* Gives the table row-level security once a role could read hidden rows there by
+ * pg_read_all_data. Its rows are then for the roles that were granted INSERT. */
+MUST_CHECK int pg_grants_follow_row_security(struct db *db, struct bytes table);
+
 #endif

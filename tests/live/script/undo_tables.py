@@ -240,6 +240,22 @@ def test_default_privileges_open_the_images_only_to_services():
     check_equal("the exposed roles after the fix", exposed(), None)
 
 
+def test_the_images_follow_row_level_security():
+    w.sql(w.dsn["postgresql"], "CREATE ROLE analyst LOGIN IN ROLE pg_read_all_data")
+    shop = Shop(prepare="ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO services;").serve()
+    xid, count = shop.sell(1), "SELECT count(*) FROM undo_log"
+    check_equal("the records in the open", w.sql(shop.dsn_of("analyst"), count), "1")
+    shop.sql("ALTER TABLE product ENABLE ROW LEVEL SECURITY")
+    until("the records are hidden", lambda: w.sql(shop.dsn_of("analyst"), count) == "0")
+    shop.sql("GRANT ALL ON undo_log TO web")
+    check_equal("the records for a writer", w.sql(shop.dsn_of("web"), count), "1")
+    w.finish(xid, "rollback")
+    check_equal("the stock", shop.sql("SELECT stock FROM product WHERE id = 1"), "100")
+    shop.rolls_back(2)
+    shop.proxy.stop()
+    w.sql(w.dsn["postgresql"], "DROP ROLE analyst")
+
+
 def test_services_and_backups_keep_their_default_privileges():
     shop = Shop(
         prepare="ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO reports; CREATE TABLE schema_version (n int);"

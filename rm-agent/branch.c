@@ -5,6 +5,8 @@
 
 #include "base/hash.h"
 
+#include <stdio.h>
+
 int agent_tx_check(struct treaty_tx *tx)
 {
 	int rc;
@@ -370,6 +372,10 @@ static int look_for_nobody(struct treaty *t, struct msg *m,
 		rc = call_refused(&c, "look at rows", (struct bytes){ 0 });
 	if (rc == OK) {
 		m->xid = end.xid = c.reply.xid;
+		if (pause && pause->probe_xid)
+			(void)snprintf(pause->probe_xid, XID_LEN_MAX + 1,
+				       "%.*s", (int)m->xid.len,
+				       (const char *)m->xid.data);
 		rc = ask_locks(t, m, "check rows for", NULL, NULL, pause,
 			       conflict);
 		call_forget(t, &end);

@@ -12,6 +12,9 @@ struct agent_pause {
 	/* Blocks for some milliseconds. Any code but OK ends the wait. */
 	int (*run)(void *ctx);
 	void *ctx;
+	/* Optional, of XID_LEN_MAX + 1 bytes. A wait without a transaction gets one for its place
+	 * in the queue, whose xid is stored here before the first run. */
+	char *probe_xid;
 };
 
 /*

@@ -39,6 +39,9 @@ enum wait_flag {
 	WAIT_IS_CONFLICT = 2,  /* … and its client then reports a conflict … */
 	WAIT_CLAIMS = 4,       /* … after it has sent MSG_VICTIM */
 	WAIT_REFUSES_SELF = 8, /* its client has RELIES_ON_DETECTOR */
+	WAIT_UNDOES = 16,      /* phase two's session, which restores rows */
+	/* WAIT_AT_COORDINATOR without a global transaction: .xid is only that of its lock check. */
+	WAIT_IS_OUTSIDE = 32,
 };
 
 /* A session with several blockers has a row for each. */

@@ -128,7 +128,10 @@ static int await_with_rows(struct at_wait *wait, uint64_t max_ms,
 			   struct agent_conflict *c)
 {
 	const struct local *l = &wait->at->local;
-	const uint64_t until_ms = clock_ms() + wait_left_ms(wait, max_ms);
+	const uint64_t until_ms =
+		clock_ms() + wait_left_ms(wait, max_ms < LAST_HOLDING_MS
+							? max_ms
+							: LAST_HOLDING_MS);
 	int rc = at_wait_for_keys(wait, wait_left_ms(wait, max_ms), 0, c);
 
 	for (uint64_t now_ms; rc == OK && !wait->granted &&
@@ -198,7 +201,7 @@ int outside_await_database(struct treaty_at *at)
 	/* An attempt may have left row locks behind; the barrier has none that matter. */
 	if (at_holds_other_locks(at) ||
 	    (local_is_open(at) && at->outside_has_locks && !at->behind_barrier))
-		rc = await_with_rows(&wait, LAST_HOLDING_MS, &c);
+		rc = await_with_rows(&wait, at_holding_limit_ms(at), &c);
 	else
 		rc = await_without_rows(&wait, &c);
 	if (rc == OK)
@@ -311,7 +314,7 @@ static int write_unknown_rows(struct work w)
 	if (rc == OK)
 		rc = check_database(at, &c);
 	if (rc != OK && c.holder[0])
-		rc = await_with_rows(&wait, LAST_HOLDING_MS, &c);
+		rc = await_with_rows(&wait, at_holding_limit_ms(at), &c);
 	if (rc == OK)
 		rc = outside_save_check(at);
 	if (rc == OK)
@@ -390,7 +393,8 @@ static int write_known_rows(const struct work *fresh)
 			return rc;
 		w.locks_gaps = locks_gaps;
 		rc = try_known_rows(&w, &wait,
-				    last ? LAST_HOLDING_MS : OUTSIDE_HOLDING_MS,
+				    last ? at_holding_limit_ms(at)
+					 : OUTSIDE_HOLDING_MS,
 				    &c);
 		if (rc == OK)
 			return keep_attempt(&w);

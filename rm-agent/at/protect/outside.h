@@ -13,7 +13,8 @@
  *  - If the engine cannot image a write, any row may be affected. The write then waits
  *    for every holder of a global lock in the database, before and after it runs.
  *  - A write that has waited for a rollback fails; see session/outside_save.h.
- *  - A wait with row or table locks is short, and ends at once if the holder rolls back.
+ *  - A wait with row or table locks ends at once if the holder rolls back. The deadlock detector
+ *    ends it if those locks block the holder or an undo; without the detector it is short.
  *  - libtreaty and a proxy that is not strict are lenient (treaty_at.is_lenient). They wrap and
  *    refuse no statement that the parser does not know; it waits for those holders once, and runs.
  */

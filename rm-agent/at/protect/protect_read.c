@@ -112,8 +112,8 @@ static uint64_t patience_ms(const struct treaty_at *at)
 
 	if (at->is_guarded && !at->server->single_writer)
 		return (at_holds_other_locks(at) || at_keeps_own_locks(at)) &&
-				       ms > LAST_HOLDING_MS
-			       ? LAST_HOLDING_MS
+				       ms > at_holding_limit_ms(at)
+			       ? at_holding_limit_ms(at)
 			       : ms;
 	if (local_is_open(at) && holds && ms > EXPLICIT_WAIT_MS)
 		ms = EXPLICIT_WAIT_MS;
@@ -136,13 +136,18 @@ static int give_up(struct work *w, int rc, const struct agent_conflict *c)
 	return at_fail_conflict(w->at, rc, c);
 }
 
-/* After a wait: the holder is rolling back, and may need a row that InnoDB keeps locked. */
+/* After a wait: the holder is rolling back, and may need a row that this transaction keeps locked. */
 static bool may_block_undo(const struct at_wait *wait)
 {
 	struct treaty_at *at = wait->at;
 	const struct local *l = &at->local;
 
-	return !wait->granted && at->is_guarded && at_keeps_own_locks(at) &&
+	if (wait->granted || !at->is_guarded)
+		return false;
+	/* No request waits for such a holder, so the detector sees nothing. */
+	if (wait->waited_ms >= LAST_HOLDING_MS && at_holds_other_locks(at))
+		return true;
+	return at_keeps_own_locks(at) &&
 	       !kept_locks_only_block(at, at->nobody, l->keys, l->n_keys,
 				      l->n_shared);
 }

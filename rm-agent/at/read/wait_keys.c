@@ -160,7 +160,7 @@ int wait_keys_admit(struct treaty_at *at, const struct sql_script *script)
 
 /* ---- the check ---- */
 
-/* Row locks may be in the way of the holder, so the wait for a key is short with them, and inside
+/* Row locks may be in the way of the holder, so an unwatched wait for a key is short with them, and inside
  * `retry`, which then queues for the row. That does not help a scan, whose next attempt would meet
  * new holders. It waits briefly only if a changed row is held, because an undo may need that one. */
 static uint64_t wait_limit_ms(struct at_wait *wait, bool has_row_locks,
@@ -169,6 +169,7 @@ static uint64_t wait_limit_ms(struct at_wait *wait, bool has_row_locks,
 	struct treaty_at *at = wait->at;
 	const uint64_t ms = at_lock_wait_ms(at);
 
+	has_row_locks &= !(at->is_guarded && at_wait_is_watched(at));
 	if (has_scan && (!has_row_locks || local_rows_are_free(at, wait->tx)))
 		return at->opt.lock_wait_ms;
 	return has_row_locks && ms > EXPLICIT_WAIT_MS ? EXPLICIT_WAIT_MS : ms;
@@ -273,7 +274,8 @@ int wait_keys_before_locking(const struct work *w)
 	int rc;
 
 	if (!at->is_guarded || !at->wait_keys || !local_is_open(at) ||
-	    !at->server->keeps_row_locks || at_holds_other_locks(at) ||
+	    !at->server->keeps_row_locks ||
+	    (at_holds_other_locks(at) && !at_wait_is_watched(at)) ||
 	    lock_rows_nowait(w->st) || lock_rows_skips(w->st) ||
 	    (work_writes(w) && !at_keeps_own_locks(at)))
 		return OK;
@@ -288,10 +290,11 @@ int wait_keys_before_locking(const struct work *w)
 		return OK;
 	if (!c.holder[0])
 		return at_fail_conflict(at, rc, &c);
+	/* An undo may need the other locks. The statement's own check then fails it. */
 	do
 		rc = at_wait_for_keys(&wait, wait_left_ms(&wait, &k),
 				      BACKOFF_MS, &c);
-	while (rc == OK && !wait.granted);
+	while (rc == OK && !wait.granted && !at_holds_other_locks(at));
 	if (rc != OK && !wait.interrupted && at->error.holder[0])
 		local_fail(at);
 	return rc;
@@ -368,7 +371,9 @@ int wait_keys_check_write(struct work *w, uint64_t began_us,
 	k.has_scan = check.has_scan;
 	if (w->holding_ms)
 		k.until_ms = clock_ms() +
-			     (check.is_wide ? WIDE_HOLDING_MS : w->holding_ms);
+			     (check.is_wide && w->holding_ms < WIDE_HOLDING_MS
+				      ? WIDE_HOLDING_MS
+				      : w->holding_ms);
 	rc = await_keys(&wait, &k, conflict);
 	/* Exclusive keys get no time of a rollback, and need none: the failed DELETE keeps its row
 	 * and the child in its way locked. */

@@ -55,8 +55,8 @@ void wait_keys_note(struct treaty_at *at, enum backend_note note);
 MUST_CHECK int wait_keys_admit(struct treaty_at *at,
 			       const struct sql_script *script);
 /* InnoDB may keep the row locks of a statement that is taken back, which would block their holder.
- * So a guarded transaction's first write or locking read waits for its rows before it runs. This
- * replaces no check. After a conflict the local transaction has failed. */
+ * So a guarded transaction's write or locking read waits for its rows before it runs: the first one,
+ * and if at_wait_is_watched() each. This replaces no check. After a conflict the local transaction has failed. */
 MUST_CHECK int wait_keys_before_locking(const struct work *w);
 /* False if a second run of the read could change something, or be noticed. */
 bool wait_keys_may_repeat(const struct work *w);

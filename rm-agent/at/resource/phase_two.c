@@ -8,6 +8,7 @@
 #include "rm-agent/db/encoding.h"
 #include "undo/repair/typed_value.h"
 
+#include <stdio.h>
 #include <strings.h>
 
 /*
@@ -874,6 +875,24 @@ bool undoing_may_retry(const struct undoing *u, int rc)
 		rc == E_INVALID || rc == E_AGAIN);
 }
 
+/* The detector ends a wait outside global transactions whose row locks block this undo. */
+static int undo_watched(struct undoing *u)
+{
+	struct session_state state = { .activity = SESSION_UNDOING,
+				       .id = db_facts(u->db).session,
+				       .instance = instance_cached(u->db) };
+	struct watched_session session;
+	int rc;
+
+	(void)snprintf(state.xid, sizeof state.xid, "%s", u->command->xid);
+	watched_session_init(&session);
+	watched_session_move(&session, u->r);
+	watched_session_set(&session, &state);
+	rc = undoing_once(u, in_transaction);
+	watched_session_fini(&session);
+	return rc;
+}
+
 static void rollback(struct undoing *u)
 {
 	struct db_error error = { 0 };
@@ -900,10 +919,10 @@ static void rollback(struct undoing *u)
 			rc = undoing_retry(u, rc, "identifying the server");
 		else if (u->standing.succession == SUCCESSION_NONE)
 			rc = wrong_server(u);
+		else if (capture_owns(u->command))
+			rc = undoing_once(u, capture_undo);
 		else
-			rc = undoing_once(u, capture_owns(u->command)
-						     ? capture_undo
-						     : in_transaction);
+			rc = undo_watched(u);
 		if (rc == OK)
 			buf_put(u->result->error, buf_bytes(&u->notes));
 		else if (u->result->status == BRANCH_ROLLBACK_UNRETRYABLE &&

@@ -137,12 +137,23 @@ static struct watched_session *session_at(struct list *node)
 	return CONTAINER_OF(node, struct watched_session, node);
 }
 
+static unsigned flags_of_activity(enum session_activity activity)
+{
+	if (activity == SESSION_UNDOING)
+		return WAIT_UNDOES;
+	if (activity == SESSION_WAITS_OUTSIDE)
+		return WAIT_IS_OUTSIDE;
+	return WAIT_CAN_END | WAIT_IS_CONFLICT | WAIT_REFUSES_SELF;
+}
+
 static int read_own_sessions(struct watcher *w, struct wait_poll *p)
 {
 	static const enum wait_state states[] = {
 		[SESSION_RUNNING] = WAIT_BLOCKED,
 		[SESSION_IDLE] = WAIT_IDLE,
 		[SESSION_AT_COORDINATOR] = WAIT_AT_COORDINATOR,
+		[SESSION_WAITS_OUTSIDE] = WAIT_AT_COORDINATOR,
+		[SESSION_UNDOING] = WAIT_BLOCKED,
 	};
 	struct wait_watch *watch = &w->r->watch;
 	const uint64_t now_ms = clock_ms();
@@ -165,8 +176,7 @@ static int read_own_sessions(struct watcher *w, struct wait_poll *p)
 			p->began_us[p->n_sessions] = s->state.began_us;
 			p->sessions[p->n_sessions++] = (struct wait_row){
 				.state = states[s->state.activity],
-				.flags = WAIT_CAN_END | WAIT_IS_CONFLICT |
-					 WAIT_REFUSES_SELF,
+				.flags = flags_of_activity(s->state.activity),
 				.session = s->state.id,
 				.statement = s->statement,
 				.for_ms = now_ms - s->since_ms,
@@ -414,7 +424,7 @@ static void put_edges(struct wait_poll *p, const struct wait_row *session,
 		row.wait = e->wait;
 		row.table = e->table;
 		if (!p->captured && !e->may_cancel)
-			row.flags = 0;
+			row.flags &= WAIT_UNDOES;
 		put_row(p, &row);
 		while (next < p->n_edges && p->edges[next].waiter != e->holder)
 			next++;
@@ -504,7 +514,16 @@ static void report(struct watcher *w, struct wait_poll *p)
 	w->token = reply.count;
 	w->answered_ms = clock_ms();
 	w->sees_all = reply.existed;
+	w->r->watch.covers_until_ms =
+		w->sees_all && request.existed && !p->captured
+			? w->answered_ms + 2 * (uint64_t)WAIT_REPORT_MS_MAX
+			: 0;
 	carry_out(w, p, reply.detail);
+}
+
+bool wait_watch_covers(const struct at_resource *r)
+{
+	return clock_ms() < r->watch.covers_until_ms;
 }
 
 /* Returns the time between two polls. The keeper reports a server that fails. */

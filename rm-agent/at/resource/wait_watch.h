@@ -25,6 +25,7 @@
 #include "base/xid.h"
 
 #include <pthread.h>
+#include <stdatomic.h>
 
 struct at_resource;
 
@@ -33,6 +34,8 @@ enum session_activity {
 	SESSION_RUNNING,
 	SESSION_IDLE,
 	SESSION_AT_COORDINATOR,
+	SESSION_WAITS_OUTSIDE, /* likewise, with the xid of its lock check */
+	SESSION_UNDOING,       /* phase two's */
 };
 
 /* What a session's owner tells the watcher. */
@@ -59,6 +62,7 @@ struct watched_session {
 struct wait_watch {
 	pthread_mutex_t lock; /* guards .sessions; taken before a session's */
 	struct list sessions;
+	_Atomic uint64_t covers_until_ms; /* wait_watch_covers() */
 	bool has_thread;
 	pthread_t thread;
 };
@@ -72,6 +76,9 @@ void watched_session_set(struct watched_session *s,
 /* Waits for a cancel that is under way, and returns its reason once. */
 enum wait_reason watched_session_take_reason(struct watched_session *s,
 					     char holder[XID_LEN_MAX + 1]);
+
+/* Whether the detector sees who blocks whom in every database, and gets this resource's own sessions. */
+bool wait_watch_covers(const struct at_resource *r);
 
 /* The thread's function; `resource` is its struct at_resource. It returns once that stops. */
 void *wait_watch_run(void *resource);

@@ -10,13 +10,10 @@
 
 #define ER_LOCK_DEADLOCK 1213
 
-static void publish(struct treaty_at *at, enum session_activity activity)
+static void publish_as(struct treaty_at *at, enum session_activity activity,
+		       const char *xid)
 {
 	struct watched_session *s = &at->activity.watched;
-	struct treaty_tx *tx = at->link.treatyd && activity != SESSION_UNSEEN
-				       ? at->link.current(at->link.ctx)
-				       : NULL;
-	const char *xid = tx && !at->captured ? at->link.xid(tx) : "";
 	struct session_state state = { .activity = SESSION_UNSEEN };
 
 	if (xid[0]) {
@@ -30,6 +27,20 @@ static void publish(struct treaty_at *at, enum session_activity activity)
 	}
 	if (xid[0] || s->state.activity != SESSION_UNSEEN)
 		watched_session_set(s, &state);
+}
+
+static void publish(struct treaty_at *at, enum session_activity activity)
+{
+	struct treaty_tx *tx = at->link.treatyd && activity != SESSION_UNSEEN
+				       ? at->link.current(at->link.ctx)
+				       : NULL;
+
+	publish_as(at, activity, tx && !at->captured ? at->link.xid(tx) : "");
+}
+
+void activity_wait_outside(struct treaty_at *at, const char *probe_xid)
+{
+	publish_as(at, SESSION_WAITS_OUTSIDE, probe_xid);
 }
 
 static void publish_rest(struct treaty_at *at)

@@ -25,6 +25,8 @@ int activity_end(struct treaty_at *at, struct at_run *run, int rc);
 /* During a call: it runs in the database, or waits at the coordinator. Also call it when the
  * connection has got its resource or its xid. */
 void activity_note(struct treaty_at *at, enum session_activity activity);
+/* A statement without an xid waits at the coordinator under `probe_xid`; "": it has stopped. */
+void activity_wait_outside(struct treaty_at *at, const char *probe_xid);
 /* Before a local transaction locks a row. Behind a pooler for PostgreSQL, the first call asks which
  * backend it has got. */
 MUST_CHECK int activity_locate(struct treaty_at *at);

@@ -21,7 +21,7 @@
 #define EDGES_PER_MS  100
 
 /* The vertices that are no sessions. A server's number has its top bit set. */
-enum { SPACE_GTX, SPACE_COORDINATOR };
+enum { SPACE_GTX, SPACE_COORDINATOR, SPACE_UNDOS };
 #define SERVER_BIT (UINT64_C(1) << 63)
 
 /* One that an agent was given. */
@@ -39,6 +39,7 @@ struct graph_wait {
 	struct waiter *waiter;
 	const struct gtx *gtx; /* NULL: it has none that is open */
 	uint64_t server;
+	bool is_outside; /* with .waiter: see WAIT_IS_OUTSIDE */
 };
 
 struct cycle_search {
@@ -171,6 +172,13 @@ static struct vertex_name gtx_vertex(uint64_t number)
 	return (struct vertex_name){ SPACE_GTX, number };
 }
 
+static struct vertex_name waiter_vertex(uint64_t number)
+{
+	return (struct vertex_name){ SPACE_COORDINATOR, number };
+}
+
+static const struct vertex_name undos_vertex = { SPACE_UNDOS, 0 };
+
 /* The row that names a session's xid, if there is one. */
 static const struct reported_wait *owner_of(struct cycle_search *s,
 					    uint64_t server, uint64_t session)
@@ -204,6 +212,12 @@ static void add_reported(struct cycle_search *s, uint64_t server,
 	*wait = (struct graph_wait){ .reported = w,
 				     .gtx = open_gtx(s->c, w->gtx),
 				     .server = server };
+	if ((w->row.flags & WAIT_UNDOES) && w->row.blocker) {
+		wait_graph_add(graph, undos_vertex, self, wait);
+		wait_graph_add(graph, self,
+			       session_vertex(server, w->row.blocker), wait);
+		return;
+	}
 	/* Another agent has seen it too, or its wait is about to end. */
 	if (w->gtx ? !wait->gtx : owner_of(s, server, w->row.session) != NULL)
 		return;
@@ -218,10 +232,9 @@ static void add_reported(struct cycle_search *s, uint64_t server,
 		 w->row.for_ms >= IDLE_MS)
 		wait_graph_add(graph, self, gtx_vertex(w->gtx), wait);
 	else if (w->row.state == WAIT_AT_COORDINATOR && w->gtx)
-		wait_graph_add(
-			graph, self,
-			(struct vertex_name){ SPACE_COORDINATOR, w->gtx },
-			wait);
+		wait_graph_add(graph, self, waiter_vertex(w->gtx), wait);
+	if (w->row.flags & WAIT_IS_OUTSIDE)
+		wait_graph_vertex(graph, waiter_vertex(w->gtx))->data = w;
 	if (w->gtx && is_waiting(&w->row))
 		wait_graph_add(graph, gtx_vertex(w->gtx), self, wait);
 }
@@ -229,8 +242,7 @@ static void add_reported(struct cycle_search *s, uint64_t server,
 /* It follows one blocker. If a cycle leads through another, that one's turn comes later. */
 static void add_waiter(struct cycle_search *s, struct waiter *w)
 {
-	const struct vertex_name self = { SPACE_COORDINATOR,
-					  w->gtx->party.number };
+	const struct vertex_name self = waiter_vertex(w->gtx->party.number);
 	struct graph_wait *wait = &s->waits[s->n_waits++];
 	struct lock_block block;
 
@@ -243,8 +255,16 @@ static void add_waiter(struct cycle_search *s, struct waiter *w)
 	}
 	if (w->blocked_since > s->instant)
 		return;
-	*wait = (struct graph_wait){ .waiter = w, .gtx = w->gtx };
-	wait_graph_add(&s->graph, gtx_vertex(self.id), self, wait);
+	*wait = (struct graph_wait){
+		.waiter = w,
+		.gtx = w->gtx,
+		.is_outside = wait_graph_vertex(&s->graph, self)->data != NULL
+	};
+	/* Nobody waits for the transaction of a lock check. */
+	if (wait->is_outside)
+		wait_graph_add(&s->graph, self, undos_vertex, wait);
+	else
+		wait_graph_add(&s->graph, gtx_vertex(self.id), self, wait);
 	wait_graph_add(&s->graph, self, gtx_vertex(w->blocker), wait);
 }
 
@@ -310,6 +330,8 @@ static bool awaits_global_lock(const struct graph_wait *w)
 static bool is_better_victim(const struct graph_wait *a,
 			     const struct graph_wait *b)
 {
+	if (a->is_outside != b->is_outside)
+		return a->is_outside;
 	if ((flags_of(a) ^ flags_of(b)) & WAIT_IS_CONFLICT)
 		return flags_of(a) & WAIT_IS_CONFLICT;
 	if (awaits_global_lock(a) != awaits_global_lock(b))

@@ -12,6 +12,7 @@
  *   an idle session      waits for its global transaction, once it has been idle for a second
  *   a transaction        waits for each of its sessions that waits
  *   a global lock's waiter, here or in capture's guard, waits for the holder's transaction
+ *   a waiter outside global transactions also waits for every undo that is blocked
  *
  * A running session waits for nothing, because its locks may end at any time. A cycle of sessions
  * alone is left to the database.
@@ -22,7 +23,9 @@
  *    An edge has existed from the report that first listed it, up to the report whose token the
  *    agent had before it last looked. Only edges that span one recent number count, so a late,
  *    repeated or lost report can delay a verdict, and cannot cause one.
- *  - The victim is a wait whose client reports a conflict, if there is one. Among those, a wait
+ *  - The victim is a waiter outside global transactions, if there is one. So such a waiter gives
+ *    way as soon as its row locks block its holder or any undo, directly or through others.
+ *  - Otherwise it is a wait whose client reports a conflict, if there is one. Among those, a wait
  *    for a global lock goes first. Then it is of the transaction that has queued for the fewest
  *    attempts, so that a repeated one does not starve, and then of the youngest.
  *  - A session that waits for an idle one of its own transaction is no cycle, because parallel

@@ -2,6 +2,8 @@
 
 #include "base/log.h"
 
+#include <stdio.h>
+
 /*
  * Of the calls that wait for their answers one does the loop's work: it reads
  * the socket itself, so that its answer comes without a hop through another
@@ -134,22 +136,23 @@ static void wait(struct treaty *t, struct call *c)
 static int no_answer(const struct call *c, const char *what, struct bytes xid,
 		     uint64_t timeout_ms)
 {
+	char time[48] = "for longer than request_timeout";
 	const char *tls;
 	int rc;
 
+	if (!c->is_futile)
+		(void)snprintf(time, sizeof time, "within %llu ms",
+			       (unsigned long long)timeout_ms);
 	handle_lock(c->t);
 	tls = transport_tls_problem(c->t->agent->transport);
-	rc = agent_fail(c->err,
-			"%s%s%.*s: no answer from the coordinator within %llu "
-			"ms; %s. %s%s",
-			what, xid.len ? " " : "", (int)xid.len,
-			xid.len ? (const char *)xid.data : "",
-			(unsigned long long)timeout_ms,
-			c->err == E_TIMEOUT ? "nothing was sent"
-					    : "it was sent and may be done",
-			tls ? "TLS: " : "",
-			tls ? tls
-			    : "Is treatyd running, is the address right?");
+	rc = agent_fail(
+		c->err, "%s%s%.*s: no answer from the coordinator %s; %s. %s%s",
+		what, xid.len ? " " : "", (int)xid.len,
+		xid.len ? (const char *)xid.data : "", time,
+		c->err == E_TIMEOUT ? "nothing was sent"
+				    : "it was sent and may be done",
+		tls ? "TLS: " : "",
+		tls ? tls : "Is treatyd running, is the address right?");
 	handle_unlock(c->t);
 	return rc;
 }
@@ -183,6 +186,18 @@ int call_failed(const struct call *c, const char *what, struct bytes xid,
 			  (const char *)xid.data, treaty_error_text(c->err));
 }
 
+/* A statement that waited out a long outage would keep its connection and its row locks, until the
+ * application's pool is empty. Only the agent's thread knows how long an outage has lasted. Locked. */
+static bool is_futile(const struct agent *a, const struct msg *m,
+		      uint64_t now_ms)
+{
+	return a->threaded &&
+	       (m->type == MSG_LOCK_CHECK || m->type == MSG_REGISTER ||
+		(m->type == MSG_WORK && m->status == BRANCH_REGISTERED)) &&
+	       session_silent_ms(a->session, now_ms) >
+		       a->options.request_timeout_ms;
+}
+
 /* Locked. */
 static void send_request(struct call *c, const struct msg *m,
 			 uint64_t timeout_ms)
@@ -193,8 +208,10 @@ static void send_request(struct call *c, const struct msg *m,
 	/* A request that is written to a closed connection counts as sent. */
 	if (!t->agent->threaded)
 		loop_turn(t);
-	c->err =
-		session_request(t->agent->session, m, now + timeout_ms, c, now);
+	c->is_futile = is_futile(t->agent, m, now);
+	c->err = c->is_futile ? E_TIMEOUT
+			      : session_request(t->agent->session, m,
+						now + timeout_ms, c, now);
 	c->done = c->err != OK;
 	if (!c->done)
 		loop_flush(t);

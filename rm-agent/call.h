@@ -21,6 +21,7 @@ struct call {
 	struct buf body; /* what .reply borrows from */
 	struct arena arena;
 	struct msg reply;
+	bool is_futile; /* it has ended at once with E_TIMEOUT; see is_futile() */
 	bool handlers; /* without threads: run phase two meanwhile */
 };
 

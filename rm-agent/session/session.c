@@ -67,6 +67,8 @@ struct session {
 	uint64_t asked_ms;     /* when the last hello or ping was made */
 	uint64_t confirmed_ms; /* the same, of the last that was answered */
 	uint64_t lost_ms;      /* when a connection was last given up */
+	uint64_t
+		silent_since_ms; /* session_silent_ms(); NEVER: it has answered */
 	bool was_connected;
 	struct buf leader; /* as a standby named it last */
 	bool follow;       /* go there next */
@@ -172,6 +174,7 @@ int session_new(struct session **out, const struct mem *mem,
 	s->jitter = hash_bytes(0, c->instance);
 	s->hello_at = s->ping_at = s->hop_at = NEVER;
 	s->dead_at = now_ms + s->connect_step_ms;
+	s->silent_since_ms = now_ms;
 	*out = s;
 	return OK;
 }
@@ -211,6 +214,7 @@ static void greet(struct session *s, bool connected, uint64_t now_ms)
 
 static void open_up(struct session *s, uint64_t now_ms)
 {
+	s->silent_since_ms = NEVER;
 	s->say_hello = s->say_answer = false;
 	s->hello_step_ms = HELLO_MS_MIN;
 	s->connect_step_ms = CONNECT_MS_MIN;
@@ -264,6 +268,8 @@ static void move(struct session *s, enum session_event event, uint64_t now_ms)
 		break;
 	}
 	s->state = rule.next;
+	if (s->state == SESSION_GREETING)
+		s->silent_since_ms = smaller(s->silent_since_ms, now_ms);
 }
 
 /* ---- inputs ---- */
@@ -398,6 +404,7 @@ static void part(struct session *s, enum session_output_type type, int err,
 					       .text = text };
 	if (hopeless(s, err)) {
 		s->refusal = text;
+		s->silent_since_ms = NEVER; /* requests learn the reason */
 		outbox_end_all(&s->outbox, err);
 	}
 	move(s, SESSION_EV_BYE, now_ms);
@@ -490,6 +497,7 @@ static void ping(struct session *s, uint64_t now_ms)
 	buf_clear(&s->ping);
 	REQUIRE(msg_encode(&s->ping, &m) == OK); /* as long as the first */
 	s->asked_ms = now_ms;
+	s->silent_since_ms = smaller(s->silent_since_ms, now_ms);
 	s->say_ping = true;
 }
 
@@ -515,7 +523,7 @@ int session_receive(struct session *s, struct bytes body, uint64_t now_ms)
 		return rc;
 	if (s->state == SESSION_READY) {
 		s->say_ping = s->say_ping && s->consumes;
-		s->dead_at = NEVER;
+		s->dead_at = s->silent_since_ms = NEVER;
 		s->ping_at = now_ms + s->beat_ms;
 		if (s->consumes && now_ms >= s->asked_ms + s->beat_ms)
 			ping(s, now_ms);
@@ -681,6 +689,11 @@ uint64_t session_deadline(const struct session *s)
 
 	at = smaller(at, s->hop_at);
 	return due ? smaller(at, due->due) : at;
+}
+
+uint64_t session_silent_ms(const struct session *s, uint64_t now_ms)
+{
+	return now_ms - smaller(s->silent_since_ms, now_ms);
 }
 
 uint64_t session_confirmed_ms(const struct session *s)

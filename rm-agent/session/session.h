@@ -159,6 +159,8 @@ void session_sent(struct session *s, uint64_t now_ms);
 
 uint64_t session_deadline(const struct session *s); /* UINT64_MAX: never */
 enum session_state session_state(const struct session *s);
+/* For how long a hello or a ping has had no answer, over all connections; else 0. */
+uint64_t session_silent_ms(const struct session *s, uint64_t now_ms);
 /* The coordinator has sent what is received now no earlier than this: a connection
  * keeps its order, and this is when the last answered hello or ping was made. A
  * session that offers a consumer pings every heartbeat, also while it is busy. */

@@ -95,8 +95,9 @@ struct msg;
 /* Sends a report of base/wire/waiters.h, and does not wait. */
 void agent_report_waiters(struct treaty *t, const struct msg *report);
 struct arena;
-/* Sends a request of base/wire/wait_report.h, and waits up to a second, after which a verdict
- * would be stale. The reply's .detail and .holder are in the arena, and its other texts empty.
+/* Sends a request of base/wire/wait_report.h or listed_tables.h, and waits up to a second, after
+ * which a verdict would be stale. E_STATE: it was refused.
+ * The reply's .detail and .holder are in the arena, and its other texts empty.
  * It leaves treaty_last_error() alone. */
 MUST_CHECK int agent_ask_detector(struct treaty *t, const struct msg *request,
 				  struct arena *arena, struct msg *reply);
@@ -107,6 +108,8 @@ MUST_CHECK int agent_set_problem(struct treaty *t, const void *source,
 /* "host:port" of the coordinator that welcomed us last; out has XID_LEN_MAX
  * bytes. False if there was none yet. */
 bool agent_coordinator(struct treaty *t, char *out);
+/* Differs after each welcome by a coordinator; 0 while none is connected. */
+uint64_t agent_welcomes(struct treaty *t);
 /* It is a cluster of Apache Seata's servers. */
 bool agent_joins_seata(const struct treaty *t);
 /* treaty_options.no_wait_reads */

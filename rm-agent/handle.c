@@ -485,17 +485,23 @@ int treaty_close(struct treaty *t)
 	return rc;
 }
 
-bool treaty_connected(struct treaty *t)
+uint64_t agent_welcomes(struct treaty *t)
 {
-	bool ready;
+	uint64_t n = 0;
 
 	if (handle_enter(t) != OK)
-		return false;
+		return 0;
 	handle_lock(t);
-	ready = session_state(t->agent->session) == SESSION_READY;
+	if (session_state(t->agent->session) == SESSION_READY)
+		n = t->agent->n_welcomes;
 	handle_unlock(t);
 	handle_leave(t);
-	return ready;
+	return n;
+}
+
+bool treaty_connected(struct treaty *t)
+{
+	return agent_welcomes(t) != 0;
 }
 
 /* ---- log ---- */

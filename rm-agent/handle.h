@@ -60,6 +60,7 @@ struct agent {
 
 	char coordinator[XID_LEN_MAX]; /* name of who welcomed us last */
 	bool warned_of_labels;         /* that Seata's server drops them */
+	uint64_t n_welcomes;
 	uint64_t lock_keys_max;        /* as it said; 0: it did not */
 	uint64_t application_data_max; /* likewise */
 	struct buf

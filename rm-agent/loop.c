@@ -74,6 +74,7 @@ static void output(struct treaty *t, const struct session_output *out)
 		break;
 	case SESSION_WELCOMED:
 		keep_coordinator(a, out->msg.coordinator);
+		a->n_welcomes++;
 		a->lock_keys_max = out->msg.lock_keys_max;
 		a->application_data_max = out->msg.application_data_max;
 		keep_beside(a, &out->msg);

@@ -120,6 +120,9 @@ static int search_definition(struct table_search *s, const struct definition *d)
 					    "GROUP",  "HAVING", "ORDER",
 					    "LIMIT",  "INTO",   "UNION",
 					    "VALUES", NULL };
+	static const char *const writes[] = { "INSERT", "UPDATE", "DELETE",
+					      "REPLACE", NULL };
+	static const char *const updates[] = { "UPDATE", NULL };
 	static const char *const calls[] = { "CALL", NULL };
 	uint64_t in_from =
 		0; /* a bit for each open bracket, the innermost first */
@@ -134,6 +137,10 @@ static int search_definition(struct table_search *s, const struct definition *d)
 		struct read_table name;
 
 		expects_table = false;
+		/* Two of those verbs are functions too, and UPDATE may have a bracket. */
+		s->out->may_write |= is_one_of(d, i, writes) &&
+				     (kind_of_token(d, i + 1) != T_LEFT ||
+				      is_one_of(d, i, updates));
 		if (kind == T_LEFT) {
 			s->out->is_incomplete |= ++depth > NESTING_MAX;
 			in_from = in_from << 1 | is_table;
@@ -200,7 +207,7 @@ int read_tables_find(struct db *db, struct arena *arena,
 	struct table_search s = { .db = db, .arena = arena, .out = out };
 
 	out->n = 0;
-	out->is_incomplete = false;
+	out->is_incomplete = out->may_write = false;
 	return search_reader(
 		&s, reader,
 		(struct read_table){ schema.len ? schema : BYTES(""), name });

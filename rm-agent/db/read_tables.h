@@ -22,6 +22,7 @@ struct read_tables {
 	size_t n;
 	/* There are more, or this user cannot see a definition. */
 	bool is_incomplete;
+	bool may_write; /* a definition has the verb of a write, whose table may be missing here */
 };
 
 /* An empty `schema` is the session's. A routine that does not exist reads nothing.

@@ -196,7 +196,8 @@ enum request_type {
 	RQ_WAITERS, /* of .resource under capture: base/wire/waiters.h */
 	RQ_WAITS,   /* base/wire/wait_report.h, as the next */
 	RQ_VICTIM,
-	RQ_TYPES, /* how many */
+	RQ_TABLE_LIST, /* base/wire/listed_tables.h */
+	RQ_TYPES,      /* how many */
 };
 
 /* How far a caller reaches beyond its own work; see "Owners". */

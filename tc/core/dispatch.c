@@ -7,6 +7,7 @@
 #include "tc/core/database_waits.h"
 #include "tc/core/decide.h"
 #include "tc/core/hold.h"
+#include "tc/core/listed/table_lists.h"
 #include "tc/core/message.h"
 #include "tc/core/operate.h"
 #include "tc/core/operation.h"
@@ -538,6 +539,8 @@ static int handle_plain(struct core *c, const struct request *rq)
 		return handle_waits(c, rq);
 	case RQ_VICTIM:
 		return handle_victim(c, rq);
+	case RQ_TABLE_LIST:
+		return handle_table_list(c, rq);
 	case RQ_RESERVE:
 		return handle_reserve(c, rq);
 	case RQ_STATUS:

@@ -5,6 +5,7 @@
 #include "tc/core/branch_ask.h"
 #include "tc/core/database_waits.h"
 #include "tc/core/hold.h"
+#include "tc/core/listed/table_lists.h"
 #include "tc/core/phase_two.h"
 #include "tc/core/register.h"
 #include "tc/core/request_key.h"
@@ -338,6 +339,8 @@ static int load_meta(struct core *c, const struct row *row)
 
 	if (row->id == META_HOLD || row->id == META_RELEASED)
 		return hold_load(c, row);
+	if (table_list_is_row(row))
+		return table_list_load(c, row);
 	if (row->id == META_CHOSEN_KEYS)
 		return record_get_number(&c->recalls.chosen_since_ms,
 					 row->body);

@@ -421,6 +421,8 @@ struct core {
 	struct list parked;
 	struct list held_commits;
 	struct list databases;   /* of struct database_waits */
+	struct list table_lists; /* listed/table_lists.h */
+	size_t n_table_lists;
 	struct list orphans;     /* loading: branches, by .of_gtx */
 	struct saga_core *sagas; /* opaque outside sagas/ */
 

@@ -16,7 +16,7 @@ from concurrent import futures
 # Who may include from where. The longest key, a folder or a file, wins.
 # FOLDER/* stands for the headers in that folder itself, without its subfolders.
 # "base" leaves out the parts of base/ that have a key: they link further libraries.
-CORE = ["tc/core/*", "tc/core/parts", "tc/core/scan", "base"]
+CORE = ["tc/core/*", "tc/core/parts", "tc/core/scan", "tc/core/listed", "base"]
 CORE_API = ["tc/core/inspect/core_causes.h",
             "tc/core/core.h", "tc/core/core_request.h", "tc/core/core_view.h",
             "tc/core/config.h", "tc/core/parts"]
@@ -50,6 +50,7 @@ ARROW = {
     "tc/core/inspect": ["tc/core/inspect", "tc/core/deadlock/deadlock.h", *CORE],
     "tc/core/deadlock": ["tc/core/deadlock", "base/wire", *CORE],
     "tc/core/operate": CORE,
+    "tc/core/listed": ["base/wire/listed_tables.h", *CORE],
     **{f"tc/core/{name}": ["base/wire", *CORE] for name in ("queue.c", "database_waits.c", "database_waits.h")},
     "tc/core/parts/prepared.c": ["base/wire/xa_gid.h", "tc/core/parts", "base"],
     "tc/core/dispatch.c": ["base/wire/orphan.h", *CORE],

@@ -1,6 +1,7 @@
 #include "rm-agent/at/check/check.h"
 
 #include "base/bytes.h"
+#include "base/wire/listed_tables.h"
 #include "rm-agent/at/check/survey.h"
 #include "rm-agent/at/image/undeclared.h"
 #include "rm-agent/at/resource/id_counter.h"
@@ -280,6 +281,7 @@ static bool is_wanted(const struct check_options *o,
 		if (is_named(t, *given))
 			return true;
 	return !o->tables && !bytes_equal(t->name, BYTES(LINEAGE_TABLE)) &&
+	       !bytes_equal(t->name, BYTES(LISTED_TABLE)) &&
 	       !is_undo_table(t->name, "treaty_undo_log") &&
 	       !is_undo_table(t->name,
 			      o->undo_table ? o->undo_table : "undo_log");

@@ -1,6 +1,7 @@
 #include "rm-agent/at/image/work.h"
 
 #include "base/os/clock.h"
+#include "base/wire/listed_tables.h"
 #include "rm-agent/at/image/image_read.h"
 #include "rm-agent/at/image/joined.h"
 #include "rm-agent/at/image/lift.h"
@@ -160,7 +161,8 @@ static bool is_own_table(const struct work *w, struct bytes name)
 	struct bytes home = BYTES("_home");
 	size_t end = name.len - home.len;
 
-	if (sql_same_name(w->script->dialect, name, BYTES(LINEAGE_TABLE)))
+	if (sql_same_name(w->script->dialect, name, BYTES(LINEAGE_TABLE)) ||
+	    sql_same_name(w->script->dialect, name, BYTES(LISTED_TABLE)))
 		return true;
 	if (name.len == undo.len + home.len &&
 	    sql_same_name(w->script->dialect,

@@ -80,6 +80,7 @@ static const char refuse_unanswered[] =
 	"END $$;\n";
 
 struct install_options {
+	const char *const *tables; /* MySQL */
 	const char *const *grant, *const *exclude, *const *version_columns;
 	const char *const *data_columns, *const *safe_tables;
 	const char *const *safe_functions;
@@ -338,15 +339,47 @@ static int install(struct admin *a, const struct install_options *o)
 	return rc == EXIT_OK ? print_result(a, o) : rc;
 }
 
-static int install_on_mysql(struct admin *a, const struct install_options *o)
+static int install_on_mysql(struct admin *a, const struct install_options *o,
+			    bool has_wait)
 {
-	if (o->service_roles && *o->service_roles && !o->grant && !o->exclude &&
-	    !o->version_columns && !o->data_columns && !o->safe_tables &&
-	    !o->safe_functions && !o->accept_refusals &&
-	    !o->allow_publication && !o->native_library && !o->no_native)
-		return service_role_install(a, o->service_roles);
+	const bool has_roles = o->service_roles && *o->service_roles;
+	struct table_list_result list = { .is_enforced = false };
+	struct cli *c = a->cli;
+	struct json j;
+	int rc;
+
+	if (!(has_roles || o->tables) || o->grant || o->exclude ||
+	    o->version_columns || o->data_columns || o->safe_tables ||
+	    o->safe_functions || o->accept_refusals || o->allow_publication ||
+	    o->native_library || o->no_native) {
+		complain(
+			"capture needs PostgreSQL; on MySQL and MariaDB, give --service-role LOGIN or --tables LIST, and no option of capture");
+		return EXIT_USAGE;
+	}
+	rc = o->tables ? table_list_install(a, o->tables, &list) : EXIT_OK;
+	if (rc != EXIT_OK)
+		return rc;
+	if (!has_wait)
+		a->wait_ms = SESSIONS_WAIT_MS;
+	if (has_roles)
+		return service_role_install(a, o->service_roles,
+					    o->tables ? &list : NULL);
+	if (!c->json) {
+		table_list_print(a, &list, NULL);
+		return EXIT_OK;
+	}
+	json_init(&j, &c->out);
+	json_object(&j, NULL);
+	table_list_print(a, &list, &j);
+	json_end(&j);
+	buf_put_char(&c->out, '\n');
+	return EXIT_OK;
+}
+
+static int refuse_table_list(void)
+{
 	complain(
-		"capture needs PostgreSQL; on MySQL and MariaDB, give --service-role LOGIN and no option of capture");
+		"--tables is for MySQL and MariaDB; under capture no outside write needs treatyd, and --exclude leaves tables out");
 	return EXIT_USAGE;
 }
 
@@ -356,13 +389,10 @@ static int connect_and_install(struct cli *c, const char *dsn, const char *wait,
 	struct admin admin;
 	int rc = admin_connect(&admin, c, dsn, wait ? wait : "30s");
 
-	if (rc == EXIT_OK && admin_is_mysql(&admin)) {
-		if (!wait)
-			admin.wait_ms = SESSIONS_WAIT_MS;
-		rc = install_on_mysql(&admin, o);
-	} else if (rc == EXIT_OK) {
-		rc = install(&admin, o);
-	}
+	if (rc == EXIT_OK && admin_is_mysql(&admin))
+		rc = install_on_mysql(&admin, o, wait != NULL);
+	else if (rc == EXIT_OK)
+		rc = o->tables ? refuse_table_list() : install(&admin, o);
 	db_free(admin.db);
 	return rc;
 }
@@ -371,11 +401,12 @@ int command_at_install(struct cli *c, int argc, char **argv)
 {
 	const char *grant = NULL, *exclude = NULL, *versions = NULL;
 	const char *data = NULL, *tables = NULL, *functions = NULL;
-	const char *roles = NULL, *wait = NULL;
+	const char *roles = NULL, *listed = NULL, *wait = NULL;
 	struct install_options o = { .allow_publication = false };
 	bool print_sql = false, native = false;
 	const struct option options[] = {
 		{ "service-role", 0, &roles, NULL },
+		{ "tables", 0, &listed, NULL },
 		{ "grant", 0, &grant, NULL },
 		{ "exclude", 0, &exclude, NULL },
 		{ "version-columns", 0, &versions, NULL },
@@ -396,7 +427,7 @@ int command_at_install(struct cli *c, int argc, char **argv)
 		.argc = argc,
 		.argv = argv,
 		.lists =
-			"service-role grant exclude version-columns data-columns safe-tables safe-functions",
+			"service-role tables grant exclude version-columns data-columns safe-tables safe-functions",
 		.options = options,
 		.n_options = ARRAY_LEN(options),
 		.words_max = 1,
@@ -408,6 +439,7 @@ int command_at_install(struct cli *c, int argc, char **argv)
 		return rc;
 	if (!args_split(c, grant, &o.grant) ||
 	    !args_split(c, roles, &o.service_roles) ||
+	    !args_split(c, listed, &o.tables) ||
 	    !args_split(c, exclude, &o.exclude) ||
 	    !args_split(c, versions, &o.version_columns) ||
 	    !args_split(c, data, &o.data_columns) ||
@@ -428,6 +460,8 @@ int command_at_install(struct cli *c, int argc, char **argv)
 		complain("give either --native or --no-native");
 		return EXIT_USAGE;
 	}
+	if (print_sql && listed)
+		return refuse_table_list();
 	if (print_sql) {
 		print_script(c, &o);
 		return EXIT_OK;
@@ -510,7 +544,9 @@ int command_at_uninstall(struct cli *c, int argc, char **argv)
 		return rc;
 	rc = admin_connect(&admin, c, a.words[0], wait);
 	if (rc == EXIT_OK && admin_is_mysql(&admin)) {
-		rc = service_role_uninstall(&admin);
+		rc = table_list_uninstall(&admin);
+		if (rc == EXIT_OK)
+			rc = service_role_uninstall(&admin);
 		db_free(admin.db);
 		return rc;
 	}

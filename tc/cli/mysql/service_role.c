@@ -429,7 +429,8 @@ static int move_privileges(struct admin *a, const struct grants *g,
 }
 
 static void print_result(struct admin *a, const struct grants *g,
-			 const struct service_login *logins, size_t n)
+			 const struct service_login *logins, size_t n,
+			 const struct table_list_result *list)
 {
 	struct cli *c = a->cli;
 	struct buf writers;
@@ -440,6 +441,8 @@ static void print_result(struct admin *a, const struct grants *g,
 	if (c->json) {
 		json_init(&j, &c->out);
 		json_object(&j, NULL);
+		if (list)
+			table_list_print(a, list, &j);
 		json_array(&j, "service_roles");
 		for (size_t i = 0; i < n; i++) {
 			json_object(&j, NULL);
@@ -454,6 +457,8 @@ static void print_result(struct admin *a, const struct grants *g,
 		buf_put_char(&c->out, '\n');
 		return;
 	}
+	if (list)
+		table_list_print(a, list, NULL);
 	for (size_t i = 0; i < n; i++) {
 		put_safe(&c->out, bytes_of(logins[i].name));
 		buf_printf(
@@ -473,7 +478,8 @@ static void print_result(struct admin *a, const struct grants *g,
 		"Then run \"treaty doctor DSN\" with the service's URL and environment.\n");
 }
 
-int service_role_install(struct admin *a, const char *const *names)
+int service_role_install(struct admin *a, const char *const *names,
+			 const struct table_list_result *list)
 {
 	struct arena *arena = &a->cli->arena;
 	struct service_login *logins;
@@ -511,7 +517,7 @@ int service_role_install(struct admin *a, const char *const *names)
 	if (rc == EXIT_OK)
 		rc = read_grants(a, &g);
 	if (rc == EXIT_OK)
-		print_result(a, &g, logins, n);
+		print_result(a, &g, logins, n, list);
 	return rc;
 }
 

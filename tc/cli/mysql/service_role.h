@@ -12,10 +12,11 @@
  * Both print their result, and return an exit code.
  */
 
-#include "tc/cli/capture/admin.h"
+#include "tc/cli/mysql/table_list.h"
 
-/* `logins` ends with NULL. */
-MUST_CHECK int service_role_install(struct admin *a, const char *const *logins);
+/* `logins` ends with NULL. `list` is printed with the result, unless it is NULL. */
+MUST_CHECK int service_role_install(struct admin *a, const char *const *logins,
+				    const struct table_list_result *list);
 MUST_CHECK int service_role_uninstall(struct admin *a);
 
 #endif

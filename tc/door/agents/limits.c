@@ -164,6 +164,7 @@ static int check_resources(const struct app_key_record *key,
 		return check_branch(key, core, rq, why);
 	case RQ_WAITERS:
 	case RQ_WAITS:
+	case RQ_TABLE_LIST:
 		return check_resource(key, rq->resource, why);
 	case RQ_WORK:
 		return rq->report == BRANCH_REGISTERED

@@ -150,6 +150,8 @@ static int request_of(struct event *out, const struct msg *m, uint64_t peer,
 	rc = check_numbers(m, why);
 	if (rc != OK)
 		return rc;
+	if (type == RQ_WAITERS && m->count > 0)
+		type = RQ_TABLE_LIST;
 	out->type = EV_REQUEST;
 	out->request = (struct request){
 		.type = type,

@@ -69,8 +69,13 @@ $$;
 CREATE OR REPLACE FUNCTION treaty_at.is_granted(role name, privilege text) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
+  -- This needs no query, and is true for the admin and for a superuser.
+  IF pg_catalog.has_table_privilege(role, 'treaty_at.change'::pg_catalog.regclass,
+                                    privilege || ' WITH GRANT OPTION') THEN
+    RETURN true;
+  END IF;
   RETURN (
-    SELECT NOT relrowsecurity OR pg_catalog.pg_has_role(role, relowner, 'USAGE') OR EXISTS (
+    SELECT NOT relrowsecurity OR EXISTS (
       SELECT FROM pg_catalog.aclexplode(relacl) WHERE privilege_type = privilege
         AND CASE WHEN grantee = 0 THEN true ELSE pg_catalog.pg_has_role(role, grantee, 'USAGE') END)
     FROM pg_catalog.pg_class WHERE oid = 'treaty_at.change'::pg_catalog.regclass);

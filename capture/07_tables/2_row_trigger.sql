@@ -1,15 +1,16 @@
 -- Generates a table's row trigger, which guards every write and records those of global
 -- transactions. README.md shows a result.
 
--- A condition: the session's settings give this table's rows the same text as those of image().
-CREATE OR REPLACE FUNCTION treaty_at.settings_fit_sql(rel regclass) RETURNS text
+-- A condition: the session's settings give these columns, or with NULL all, the same text as those of image().
+CREATE OR REPLACE FUNCTION treaty_at.settings_fit_sql(rel regclass, columns name[]) RETURNS text
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
   fixed_text CONSTANT regtype[] :=
     '{bool,int2,int4,int8,numeric,text,varchar,bpchar,uuid,json,jsonb}';
   times CONSTANT regtype[] := '{date,timestamp,timestamptz}';
   types regtype[] := ARRAY(SELECT treaty_at.base_type(atttypid) FROM pg_attribute
-                           WHERE attrelid = rel AND attnum > 0 AND NOT attisdropped);
+                           WHERE attrelid = rel AND attnum > 0 AND NOT attisdropped
+                             AND (columns IS NULL OR attname = ANY (columns)));
 BEGIN
   IF types <@ fixed_text THEN
     RETURN 'true';
@@ -20,10 +21,22 @@ BEGIN
   RETURN 'false';
 END $$;
 
+-- An expression for the image of a row with these columns. It calls image() only if it must.
+CREATE OR REPLACE FUNCTION treaty_at.image_sql(rel regclass, columns name[], value text) RETURNS text
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+  fit text := treaty_at.settings_fit_sql(rel, columns);
+BEGIN
+  RETURN treaty_at.fill(CASE fit WHEN 'true' THEN $sql$format('%s', {value})$sql$
+                                 WHEN 'false' THEN 'treaty_at.image({value})'
+    ELSE $sql$CASE WHEN {fit} THEN format('%s', {value}) ELSE treaty_at.image({value}) END$sql$ END,
+    'fit', fit, 'value', value);
+END $$;
+
 -- For an UPDATE that changes no column of a constraint, so that only the row's own lock matters.
 -- If nobody holds it, one statement does the work of guard_all() and record(), which saves a quarter
--- of the trigger's time. `texts` has the key and both images, if the session's settings give the right
--- ones. If it returns false, it has done nothing.
+-- of the trigger's time. `texts` has the key and both images, unless the branch is sealed or is a
+-- rollback. If it returns false, it has done nothing.
 CREATE OR REPLACE FUNCTION treaty_at.try_short_path(
   me text, target regclass, new_place tid, old_lock bigint, new_lock bigint, texts text[])
 RETURNS boolean LANGUAGE plpgsql AS $$
@@ -49,6 +62,41 @@ BEGIN
     PERFORM treaty_at.check_pause(me);
   END IF;
   ignored := set_config('treaty.branch', 'written', true);
+  RETURN true;
+END $$;
+
+-- The same for an INSERT. `locks` has the row's own lock, and then those that it holds, which may be NULL.
+-- `texts` has the key and the image.
+CREATE OR REPLACE FUNCTION treaty_at.try_short_insert(
+  me text, target regclass, new_place tid, needs bigint[], locks bigint[], texts text[])
+RETURNS boolean LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET enable_bitmapscan = off AS $$
+DECLARE
+  hold bigint;
+  ignored text;
+BEGIN
+  IF treaty_at.has_old_snapshot() OR treaty_at.branch_state() NOT IN ('', 'written') THEN
+    RETURN false;
+  ELSIF me = '' THEN
+    PERFORM FROM treaty_at.change c WHERE c.lock = ANY (needs);
+    RETURN NOT FOUND;
+  END IF;
+  locks := array_remove(locks, NULL);
+  INSERT INTO treaty_at.change (xid, local_xact, changed, rel, lock, new_key, place, new_image)
+  SELECT me, pg_current_xact_id(), clock_timestamp(), target, locks[n], texts[1],
+         CASE n WHEN 1 THEN new_place END, CASE n WHEN 1 THEN texts[2] END
+  FROM (SELECT generate_series(1, cardinality(locks))) each_lock (n)
+  WHERE NOT EXISTS (SELECT FROM treaty_at.change c WHERE c.lock = ANY (needs) AND c.xid <> me);
+  IF NOT FOUND THEN
+    RETURN false;
+  ELSIF treaty_at.settings() ->> 'drains' IS NOT NULL THEN
+    PERFORM treaty_at.check_pause(me);
+  END IF;
+  ignored := set_config('treaty.branch', 'written', true);
+  FOREACH hold IN ARRAY locks[2:] LOOP
+    IF treaty_at.has_claim(hold) THEN
+      PERFORM treaty_at.add_claim(me, hold);
+    END IF;
+  END LOOP;
   RETURN true;
 END $$;
 
@@ -113,19 +161,22 @@ BEGIN
                           treaty_at.is_enforced()) THEN
     PERFORM treaty_at.require_context(TG_RELID);
   END IF;{undeclared}
-  IF (CASE WHEN treaty_at.keeps_former_rows() AND me = '' AND TG_OP = 'UPDATE' AND unknown_locks IS NULL
-             AND treaty_at.former_count() < 100 AND NOT {constraint_changed}
-             AND {settings_fit} AND pg_column_size({old_row}) <= 8192
-           THEN treaty_at.try_other_writer(TG_RELID, {old_row_lock}, format('%s', {old_row})) END) THEN
-    RETURN NEW;
+  IF TG_OP = 'INSERT' THEN{short_insert}
+  ELSIF me = '' THEN
+    IF (CASE WHEN treaty_at.keeps_former_rows() AND TG_OP = 'UPDATE' AND unknown_locks IS NULL
+               AND treaty_at.former_count() < 100 AND NOT {constraint_changed}
+               AND pg_column_size({old_row}) <= 8192
+             THEN treaty_at.try_other_writer(TG_RELID, {old_row_lock}, {old_image}) END) THEN
+      RETURN NEW;
+    END IF;
   END IF;
   ignored := CASE WHEN treaty_at.keeps_former_rows() AND TG_OP <> 'INSERT'
                   THEN treaty_at.keep_former(TG_RELID, {old_row}) END;
 
   IF TG_OP = 'UPDATE' AND unknown_locks IS NULL AND NOT {constraint_changed} THEN
     IF treaty_at.try_short_path(me, TG_RELID, NEW.ctid, {old_row_lock}, {new_row_lock},
-         CASE WHEN me <> '' AND treaty_at.branch_state() IN ('', 'written') AND {settings_fit}
-              THEN ARRAY[{key_text}, format('%s', {old_row}), format('%s', {new_row})] END) THEN
+         CASE WHEN me <> '' AND treaty_at.branch_state() IN ('', 'written')
+              THEN ARRAY[{key_text}, {old_image}, {new_image}] END) THEN
       RETURN NEW;
     END IF;
   ELSIF TG_OP = 'DELETE' AND treaty_at.is_deleting(TG_RELID) THEN
@@ -151,6 +202,13 @@ BEGIN
   END IF;
   RETURN NEW; -- unlike NULL, a variable needs no plan
 END$sql$;
+  short_insert text := $sql$
+    IF (CASE WHEN unknown_locks IS NULL THEN treaty_at.try_short_insert(me, TG_RELID, NEW.ctid,
+          ARRAY[{needs}]::bigint[],
+          CASE WHEN me <> '' THEN ARRAY[{locks}] END,
+          CASE WHEN me <> '' THEN ARRAY[{key_text}, {new_image}] END) END) THEN
+      RETURN NEW;
+    END IF;$sql$;
   one_lock CONSTANT text := $sql$,
       CASE WHEN TG_OP = '{operation}' OR TG_OP = 'UPDATE' AND {changed}
            THEN {lock} END$sql$;
@@ -168,12 +226,17 @@ END$sql$;
   needs text := '';
   deferred_needs text := '';
   holds text := '';
+  insert_needs text[];
+  insert_holds text[];
   constrained name[];
   indexed name[];
   indexes name[];
   undeclared record := treaty_at.undeclared_checks(rel);
   native_rules text := coalesce(undeclared.native, '');
   new_row_lock text := treaty_at.row_lock_sql(rel, 'NEW');
+  new_image text := treaty_at.image_sql(rel, NULL, treaty_at.row_sql(rel, 'NEW'));
+  key_text text := CASE WHEN key = '{}' THEN 'NULL'
+    ELSE treaty_at.image_sql(rel, key, format('ROW(%s)', treaty_at.list_sql('NEW', key))) END;
 BEGIN
   -- Everything is sorted, so that the same table always gets the same text.
   FOR rule IN
@@ -196,6 +259,13 @@ BEGIN
     ELSE
       needs := needs || code;
     END IF;
+    IF rule.side = 'NEW' AND (is_apart OR rule.is_deferrable) THEN
+      short_insert := '';
+    ELSIF rule.side = 'NEW' AND rule.held THEN
+      insert_holds := insert_holds || rule.lock_sql;
+    ELSIF rule.side = 'NEW' THEN
+      insert_needs := insert_needs || rule.lock_sql;
+    END IF;
     constrained := constrained || rule.columns;
     native_rules := native_rules
       || treaty_at.native_rule(rule.side, rule.held, rule.lock_sql, rule.columns, rule.is_deferrable);
@@ -215,7 +285,9 @@ BEGIN
     'native', treaty_at.native_line(rel, new_row_lock, indexed, indexes, native_rules),
     'constraint_changed', treaty_at.changed_sql(constrained),
     'unique_changed', treaty_at.changed_sql(indexed),
-    'settings_fit', treaty_at.settings_fit_sql(rel),
+    'short_insert', treaty_at.fill(short_insert,
+      'needs', array_to_string(insert_needs, ', '), 'locks', array_to_string(new_row_lock || insert_holds, ', '),
+      'key_text', key_text, 'new_image', new_image),
     'undeclared', undeclared.code,
     'apart', apart,
     'needs', needs,
@@ -227,6 +299,7 @@ BEGIN
     'new_row', treaty_at.row_sql(rel, 'NEW'),
     'old_key', treaty_at.list_sql('OLD', key),
     'new_key', treaty_at.list_sql('NEW', key),
-    'key_text', CASE WHEN key = '{}' THEN 'NULL'
-                     ELSE format('format(''%%s'', ROW(%s))', treaty_at.list_sql('NEW', key)) END);
+    'old_image', treaty_at.image_sql(rel, NULL, treaty_at.row_sql(rel, 'OLD')),
+    'new_image', new_image,
+    'key_text', key_text);
 END $$;

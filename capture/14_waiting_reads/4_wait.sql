@@ -372,17 +372,29 @@ CREATE OR REPLACE FUNCTION treaty_at.sought_keys_sql(rel regclass) RETURNS text
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
   RETURN format('ARRAY[%s]::text[]', array_to_string(ARRAY(
-    SELECT format('treaty_at.image(ROW(%s))', treaty_at.list_sql('NEW', k))
+    SELECT treaty_at.image_sql(rel, k, format('ROW(%s)', treaty_at.list_sql('NEW', k)))
     FROM treaty_at.sought_keys(rel) k ORDER BY 1), ', '));
 END $$;
 
 -- Waits for the holders that have removed one of those keys, so that the INSERT does not fail for
 -- a row that comes back.
 CREATE OR REPLACE FUNCTION treaty_at.await_removed_keys(target regclass, keys text[]) RETURNS boolean
-LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
+LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET enable_seqscan = off
+SET enable_bitmapscan = off AS $$
 DECLARE
   c record;
+  key text;
+  hashes int[];
 BEGIN
+  -- Usually no key has been removed, which this query shows in half the time of the next.
+  FOREACH key IN ARRAY keys LOOP
+    hashes := hashes || hashtext(key);
+  END LOOP;
+  PERFORM FROM treaty_at.change WHERE hashtext(coalesce(new_key, old_key)) = ANY (hashes) AND new_key IS NULL
+  UNION ALL SELECT FROM treaty_at.change WHERE hashtext(old_key) = ANY (hashes) AND old_key <> new_key;
+  IF NOT FOUND THEN
+    RETURN true;
+  END IF;
   FOR c IN SELECT xid, rel FROM unnest(keys) k, treaty_at.changes_of_key(k)
            WHERE old_key = k AND new_key IS DISTINCT FROM k AND xid <> treaty_at.own_xid()
   LOOP

@@ -57,7 +57,7 @@ PARALLEL = """SET LOCAL parallel_setup_cost = 0; SET LOCAL parallel_tuple_cost =
 SET LOCAL min_parallel_table_scan_size = 0; SET LOCAL parallel_leader_participation = off;
 SET LOCAL enable_indexscan = off; SET LOCAL enable_bitmapscan = off"""
 GENERIC = "SET LOCAL plan_cache_mode = force_generic_plan"
-TRIGGERS = "record|try_short_path|guard_all"
+TRIGGERS = "record|try_short_path|try_short_insert|guard_all"
 METHODS = ("hashjoin", "mergejoin", "nestloop")
 
 # Each reads the item whose id is in the braces.

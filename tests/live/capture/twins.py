@@ -252,7 +252,7 @@ class Arena:
         counts = []
         for twin in self.twins:
             twin.session.sql("SELECT pg_stat_force_next_flush()")
-            total = "SELECT sum(calls) FROM pg_stat_user_functions WHERE funcname IN ('try_short_path', 'record')"
+            total = "SELECT sum(calls) FROM pg_stat_user_functions WHERE funcname ~ '^(try_short_|record$)'"
             counts.append(int(twin.session.sql(total) or 0))
             twin.session.close()
             twin.db.root.close()

@@ -23,7 +23,8 @@ BEGIN
     versions := CASE WHEN count_on THEN treaty_at.version_columns(t.rel) END;
     CONTINUE WHEN versions = '{}';
     SELECT string_agg(format('%s AS %I', CASE WHEN attname = ANY (versions)
-      THEN treaty_at.advanced_sql(t.written, a, '(s.target)', '(s.found)') ELSE format('(s.target).%I', attname) END,
+      THEN treaty_at.advanced_sql(treaty_at.times_sql(t.written), a, '(s.target)', '(s.found)')
+      ELSE format('(s.target).%I', attname) END,
       attname), ', ' ORDER BY attnum)
     INTO columns FROM pg_attribute a WHERE attrelid = t.rel AND attnum > 0 AND NOT attisdropped;
 

@@ -19,6 +19,31 @@ LANGUAGE sql AS $$
               ELSE pg_catalog.pg_stat_get_xact_tuples_updated(rel) END
 $$;
 
+-- The name of a prepared statement with this text, so that the session keeps its plan. Its parameters are
+-- an xid and the result of times_sql().
+--
+-- Preparing runs none of the application's code, and EXECUTE has the rights and search_path of its own moment.
+-- An owner's code can prepare any name in this session, so the text is compared each time.
+CREATE OR REPLACE FUNCTION treaty_at.prepared_revert(query text) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+  kept_max CONSTANT int := 50;
+  own_name text := 'treaty_at_revert_' || left(encode(sha256(textsend(query)), 'hex'), 32);
+  command text := format('PREPARE %s (text, numeric, text) AS %s', own_name, query);
+  stale text;
+BEGIN
+  PERFORM FROM pg_prepared_statement() p
+  WHERE p.name = own_name AND p.statement = command AND p.parameter_types = '{text,numeric,text}';
+  IF NOT FOUND THEN
+    FOR stale IN (SELECT p.name FROM pg_prepared_statement() p WHERE p.name ^@ 'treaty_at_revert_'
+                  ORDER BY p.prepare_time DESC OFFSET kept_max - 1)
+                 UNION SELECT p.name FROM pg_prepared_statement() p WHERE p.name = own_name LOOP
+      EXECUTE format('DEALLOCATE %I', stale);
+    END LOOP;
+    EXECUTE command;
+  END IF;
+  RETURN own_name;
+END $$;
+
 -- Takes back each UPDATE, or with `deletes` each INSERT, whose row is still in its place, and equals its new
 -- image byte for byte. Returns how many rows are then as before, or 0 if any other row was written too.
 CREATE OR REPLACE FUNCTION treaty_at.revert_table(me text, rel regclass, deletes boolean) RETURNS bigint
@@ -28,7 +53,7 @@ DECLARE
     WITH reverted AS (
       UPDATE ONLY {table} t SET {assignments}
       FROM (SELECT place, (SELECT old_image::{table}) AS r, (SELECT new_image::{table}) AS expected
-            FROM treaty_at.updates_of({xid}, {oid}::oid) WHERE old_image IS NOT NULL OFFSET 0) s
+            FROM treaty_at.updates_of($1, {oid}::oid) WHERE old_image IS NOT NULL OFFSET 0) s
       WHERE t.ctid = s.place AND pg_catalog.record_image_eq(ROW({present}), ROW({expected}))
       RETURNING pg_catalog.record_image_eq(ROW({present}), ROW({target})) AS is_exact)
     SELECT pg_catalog.count(*)::int, NULL::tid, NULL::text FROM reverted WHERE is_exact$sql$;
@@ -36,7 +61,7 @@ DECLARE
     WITH reverted AS (
       DELETE FROM ONLY {table} t
       USING (SELECT place, (SELECT new_image::{table}) AS expected
-             FROM treaty_at.updates_of({xid}, {oid}::oid) WHERE old_image IS NULL OFFSET 0) s
+             FROM treaty_at.updates_of($1, {oid}::oid) WHERE old_image IS NULL OFFSET 0) s
       WHERE t.ctid = s.place AND pg_catalog.record_image_eq(ROW({present}), ROW({expected})) RETURNING 1)
     SELECT pg_catalog.count(*)::int, NULL::tid, NULL::text FROM reverted$sql$;
   versions name[] := CASE WHEN NOT deletes THEN treaty_at.version_columns(rel) END;
@@ -57,14 +82,16 @@ BEGIN
          string_agg(format('%I = %s', attname, target), ', ') FILTER (WHERE attidentity <> 'a') -- not GENERATED ALWAYS
   INTO present, expected, targets, assignments
   FROM (SELECT attname, attidentity, CASE WHEN attname = ANY (versions)
-          THEN treaty_at.advanced_sql(written, a, '(s.r)', '(s.expected)') ELSE format('(s.r).%I', attname) END AS target
+          THEN treaty_at.advanced_sql(ARRAY['$2', '$3'], a, '(s.r)', '(s.expected)') ELSE format('(s.r).%I', attname) END AS target
         FROM pg_attribute a WHERE attrelid = rel AND attnum > 0 AND NOT attisdropped AND attgenerated = '' OFFSET 0) c;
   IF assignments IS NULL AND NOT deletes THEN
     RETURN 0;
   END IF;
   statement := treaty_at.fill(CASE WHEN deletes THEN delete_rows ELSE update_rows END,
-    'table', rel::text, 'oid', rel::oid::text, 'xid', quote_literal(me),
+    'table', rel::text, 'oid', rel::oid::text,
     'assignments', assignments, 'present', present, 'expected', expected, 'target', targets);
+  statement := format('EXECUTE %s (%L, %s)', treaty_at.prepared_revert(statement), me,
+                      array_to_string(treaty_at.times_sql(written), ', '));
   -- The row trigger now skips this kind of write to this table, so the server's counter must agree.
   PERFORM set_config('treaty.branch', CASE WHEN deletes THEN 'deleting ' ELSE 'reverting ' END || rel::oid, true);
   SELECT n INTO reverted FROM treaty_at.as_owner(rel, statement, NULL);

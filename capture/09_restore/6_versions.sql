@@ -93,12 +93,12 @@ BEGIN
   RETURN known ->> rel::oid::text;
 END $$;
 
--- The value that a rollback gives a version, from the rows `old` and `new` of a write at about the time `written`.
+-- The value that a rollback gives a version, from the rows `old` and `new` of a write; times_sql() gives `times`.
 -- It is the old value unless the write has raised it, or a counter has reached the end of its type.
 --
 -- A time has whole milliseconds, which an ORM can hold. Without a zone it keeps that of its writer, whose distance
 -- from UTC is a multiple of 15 minutes. Two writes within a second set the same coarse time, which counts as raised.
-CREATE OR REPLACE FUNCTION treaty_at.advanced_sql(written timestamptz, a pg_attribute, old text, new text) RETURNS text
+CREATE OR REPLACE FUNCTION treaty_at.advanced_sql(times text[], a pg_attribute, old text, new text) RETURNS text
 LANGUAGE plpgsql AS $$
 DECLARE
   counter CONSTANT text := $sql$
@@ -111,7 +111,7 @@ DECLARE
   has_zone boolean := base = 'timestamptz'::regtype;
   is_coarse boolean := coalesce(nullif(a.atttypmod, -1), (SELECT typtypmod FROM pg_type WHERE oid = a.atttypid))
                        BETWEEN 0 AND 2;
-  ahead text := format($sql$(pg_catalog.date_part('epoch', %s.%I) - %s)$sql$, new, a.attname, EXTRACT(epoch FROM written));
+  ahead text := format($sql$(pg_catalog.date_part('epoch', %s.%I) - %s)$sql$, new, a.attname, times[1]);
 BEGIN
   RETURN treaty_at.fill(CASE WHEN has_zone OR base = 'timestamp'::regtype THEN clock ELSE counter END,
     'old', format('%s.%I', old, a.attname), 'new', format('%s.%I', new, a.attname),
@@ -122,5 +122,11 @@ BEGIN
     'ahead', ahead,
     'zone', CASE WHEN has_zone THEN '0' ELSE format(
       '(CASE WHEN pg_catalog.abs(%1$s) < 14.125 * 3600 THEN 900 * pg_catalog.round(%1$s / 900) ELSE 0 END)', ahead) END,
-    'now', quote_literal(to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS.US+00')));
+    'now', times[2]);
 END $$;
+
+-- The `times` of advanced_sql() as literals: that of the write in seconds, and the present one.
+CREATE OR REPLACE FUNCTION treaty_at.times_sql(written timestamptz) RETURNS text[] LANGUAGE sql AS $$
+  SELECT ARRAY[coalesce(EXTRACT(epoch FROM written)::text, 'NULL'),
+               quote_literal(to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS.US+00'))]
+$$;

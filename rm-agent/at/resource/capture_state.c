@@ -11,15 +11,28 @@
 
 static atomic_bool seen;
 
-int capture_query(struct db *db, const char *sql, const char *param,
-		  struct arena *arena, struct db_result *out)
+static int run_query(struct db *db, const char *sql, const char *param,
+		     bool keep, struct arena *arena, struct db_result *out)
 {
 	const struct value value = { VALUE_TEXT, bytes_of(param) };
 	const struct db_stmt stmt = { .sql = bytes_of(sql),
 				      .params = &value,
-				      .n_params = param != NULL };
+				      .n_params = param != NULL,
+				      .keep = keep };
 
 	return db_exec(db, &stmt, arena, out);
+}
+
+int capture_query(struct db *db, const char *sql, const char *param,
+		  struct arena *arena, struct db_result *out)
+{
+	return run_query(db, sql, param, false, arena, out);
+}
+
+int capture_kept_query(struct db *db, const char *sql, const char *param,
+		       struct arena *arena, struct db_result *out)
+{
+	return run_query(db, sql, param, true, arena, out);
 }
 
 static void take_state(const struct db_result *r, struct capture_state *out)
@@ -79,7 +92,7 @@ int capture_read_state(struct db *db, struct capture_state *out)
 
 	arena_init(&arena, &mem_heap, 0);
 	if (db_dialect(db) == DIALECT_POSTGRES)
-		rc = capture_query(
+		rc = capture_kept_query(
 			db,
 			"SELECT pg_catalog.has_schema_privilege(n.oid, 'USAGE'),"
 			" EXISTS (SELECT FROM pg_catalog.pg_proc WHERE pronamespace = n.oid AND proname = 'version')"
@@ -87,7 +100,7 @@ int capture_read_state(struct db *db, struct capture_state *out)
 			" WHERE n.nspname = 'treaty_at' AND p.pronamespace = n.oid AND p.proname = 'state'",
 			NULL, &arena, &r);
 	if (rc == OK && r.n_rows > 0)
-		rc = capture_query(db, state_query(&r), NULL, &arena, &r);
+		rc = capture_kept_query(db, state_query(&r), NULL, &arena, &r);
 	if (rc == OK && r.n_rows > 0)
 		take_state(&r, &state);
 	if (rc == OK)

@@ -9,6 +9,7 @@
  */
 
 #include "rm-agent/db/db.h"
+#include "rm-agent/db/kept.h"
 
 #include <pthread.h>
 
@@ -68,6 +69,10 @@ MUST_CHECK int capture_read_state(struct db *db, struct capture_state *out);
 /* Runs a statement with one text parameter, or with none if that is NULL. */
 MUST_CHECK int capture_query(struct db *db, const char *sql, const char *param,
 			     struct arena *arena, struct db_result *out);
+/* The same for a text that every rollback sends. The connection keeps its plan. */
+MUST_CHECK int capture_kept_query(struct db *db, const char *sql,
+				  const char *param, struct arena *arena,
+				  struct db_result *out);
 
 /* ---- the state of a resource, as phase two's user sees it; thread-safe ---- */
 
@@ -78,6 +83,7 @@ struct capture_cache {
 		state;    /* under the resource's lock, as the others */
 	uint64_t read_ms; /* 0: never */
 	bool reading;
+	struct kept gates; /* see capture_gates.h; zeroed until its first use */
 };
 
 /* Reads it again if it has expired, or with `now`. If that fails, the last state stays. */

@@ -358,8 +358,8 @@ int capture_undo(struct undoing *u)
 
 	if (rc != OK)
 		return rc;
-	rc = capture_query(u->db, CAPTURE_STEPS("treaty_at.undo($1)"),
-			   u->command->xid, &u->arena, &rows);
+	rc = capture_kept_query(u->db, CAPTURE_STEPS("treaty_at.undo($1)"),
+				u->command->xid, &u->arena, &rows);
 	if (rc != OK || rows.n_rows == 0)
 		return rc == OK ? OK : fail_undo(u, rc);
 	rc = capture_steps_read(&steps, u->db, u->command->xid, &rows,

@@ -191,13 +191,34 @@ def test_an_image_ignores_the_settings_of_the_session(w):
         w, "CREATE TABLE event (id int PRIMARY KEY, at timestamptz); INSERT INTO event VALUES (1, '2020-01-02 03:04Z')"
     )
     for zone, style in ("UTC", "ISO, DMY"), ("Asia/Tokyo", "ISO"), ("UTC", "German"):
-        xid = hold(service, f"SET TimeZone = '{zone}'; SET DateStyle = '{style}'; UPDATE event SET at = NULL")
+        writes = "UPDATE event SET at = NULL; INSERT INTO event VALUES (2, '2021-01-02 03:04Z')"
+        xid = hold(service, f"SET TimeZone = '{zone}'; SET DateStyle = '{style}'; {writes}")
         check_equal(
-            f"the image in {zone}, {style}",
-            db.root.sql(f"SELECT target FROM treaty_at.images('{xid}')"),
-            '(1,"2020-01-02 03:04:00+00")',
+            f"the images in {zone}, {style}",
+            db.root.sql(f"SELECT coalesce(target, expected) FROM treaty_at.images('{xid}') ORDER BY 1"),
+            '(1,"2020-01-02 03:04:00+00")\n(2,"2021-01-02 03:04:00+00")',
         )
         db.root.sql(f"SELECT treaty_at.undo('{xid}')")
+
+
+def test_a_rollback_keeps_a_bounded_number_of_plans_and_trusts_no_name(w):
+    db, service = prepare(w, ACCOUNT + "".join(f"CREATE TABLE t{n} (n int PRIMARY KEY);" for n in range(52)))
+    agent, kept = db.admin(), "FROM pg_prepared_statements WHERE name ^@ 'treaty_at_revert_'"
+
+    def undo_debit():
+        agent.sql(f"SELECT treaty_at.undo('{hold(service, DEBIT)}')")
+        check_equal("the balances", service.sql("SELECT sum(balance) FROM account"), "200")
+
+    undo_debit()
+    undo_debit()
+    name, runs = agent.sql(f"SELECT name, generic_plans {kept}").split("|")
+    check_equal("the runs of the one plan", runs, "2")
+    agent.sql(f"DEALLOCATE {name}; PREPARE {name} (text, numeric, text) AS SELECT 2, NULL::tid, NULL::text")
+    undo_debit()
+    xid = hold(service, "; ".join(f"INSERT INTO t{n} VALUES (1)" for n in range(52)))
+    agent.sql(f"SELECT treaty_at.undo('{xid}')")
+    check_equal("the plans", agent.sql(f"SELECT count(*) {kept}"), "50")
+    undo_debit()
 
 
 def test_another_writer_keeps_each_former_row_once_and_waits_for_a_holder(w):

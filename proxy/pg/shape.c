@@ -89,6 +89,10 @@ static void keep_report(struct wire_call *w, const struct pg_message *m)
 	if (m->type == 'N' && w->call.run.request.promotes &&
 	    bytes_equal(pg_find_field(m->body, 'C'), BYTES("25001")))
 		return;
+	/* A stale gate tells clients that do not always send after_gate(). */
+	if (m->type == 'N' && w->call.text &&
+	    bytes_equal(pg_find_field(m->body, 'C'), BYTES("01T01")))
+		return;
 	if (w->call.text)
 		pg_result_put_report(
 			&w->result, m, bytes_of(w->call.text), w->sql,
@@ -452,6 +456,7 @@ bool pg_engine_execute(struct pg_connection *c, struct pg_bound *bound,
 	w.unanswered = bound->unanswered;
 	w.call.run.in_batch = bound->in_batch;
 	w.call.run.keep = bound->bind->statement.len > 0;
+	w.call.run.serial = w.call.run.keep ? &w.statement->serial : NULL;
 	rc = run_bound(&w);
 	if (rc != OK)
 		report_failure(&w, rc);

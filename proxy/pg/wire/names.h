@@ -26,6 +26,7 @@ struct pg_statement {
 	bool unsent; /* the unnamed statement, which the server does not have yet */
 	bool parsed; /* the client has had the notices of its Parse */
 	bool described;
+	uint64_t serial;            /* see at_run */
 	struct buf described_types; /* from the server's ParameterDescription */
 	uint8_t body[];
 };

@@ -106,6 +106,37 @@ static bool has_literal(struct bytes text)
 	return false;
 }
 
+void probe_put_types(struct buf *out, const struct at_run *run)
+{
+	buf_put_char(out, '{');
+	for (size_t i = 0; i < run->n_params; i++) {
+		const uint32_t oid = run->oids ? run->oids[i] : 0;
+		const bool is_bytes = run->params[i].type == VALUE_BYTES;
+
+		buf_printf(out, "%s%u", i > 0 ? "," : "",
+			   is_bytes && oid == 0 ? BYTEA_OID : oid);
+	}
+	buf_put_char(out, '}');
+}
+
+bool probe_put_values(struct buf *sql, const struct at_run *run,
+		      struct value *params)
+{
+	buf_put_text(sql, "ARRAY[");
+	for (size_t i = 0; i < run->n_params; i++) {
+		const uint32_t oid = run->oids ? run->oids[i] : 0;
+		const bool is_bytes = run->params[i].type == VALUE_BYTES;
+
+		if (is_bytes && oid != 0 && oid != BYTEA_OID)
+			return false;
+		params[i] = run->params[i];
+		buf_printf(sql, "%s$%zu%s::pg_catalog.text", i > 0 ? ", " : "",
+			   i + 2, is_bytes ? "::pg_catalog.bytea" : "");
+	}
+	buf_put_text(sql, "]::pg_catalog.text[]");
+	return true;
+}
+
 /*
  * Sends both steps for a text with literals, whose EXPLAIN would leave them in pg_stat_statements.
  * *done: it has; otherwise the EXPLAIN must follow, or *query in its place if only the server can
@@ -118,8 +149,8 @@ static int before_statement(struct treaty_at *at, const struct at_run *run,
 	const size_t n = run->n_params;
 	struct db_stmt stmt = { .n_params = n + 1 };
 	struct value *params;
-	struct buf sql, oids;
-	bool is_rendered = true;
+	struct buf sql;
+	bool is_rendered;
 	int rc;
 
 	*done = false;
@@ -132,29 +163,17 @@ static int before_statement(struct treaty_at *at, const struct at_run *run,
 		return OK;
 	params[0] = (struct value){ VALUE_TEXT, text };
 	buf_init(&sql, &at->call_arena.as_mem);
-	buf_init(&oids, &at->call_arena.as_mem);
-	buf_put_text(&sql, "SELECT treaty_at.before_statement($1, ARRAY[");
-	for (size_t i = 0; i < n; i++) {
-		const bool is_bytes = run->params[i].type == VALUE_BYTES;
-		const uint32_t oid = run->oids ? run->oids[i] : 0;
-
-		is_rendered &= !is_bytes || oid == 0 || oid == BYTEA_OID;
-		params[i + 1] = run->params[i];
-		buf_printf(&sql, "%s$%zu%s", i > 0 ? ", " : "", i + 2,
-			   is_bytes ? "::pg_catalog.bytea" : "");
-		buf_put_text(&sql, "::pg_catalog.text");
-		buf_printf(&oids, "%s%u", i > 0 ? "," : "",
-			   is_bytes && oid == 0 ? BYTEA_OID : oid);
-	}
-	buf_put_text(&sql, "]::pg_catalog.text[], '{");
+	buf_put_text(&sql, "SELECT treaty_at.before_statement($1, ");
+	is_rendered = probe_put_values(&sql, run, &params[1]);
 	if (!is_rendered) {
 		buf_clear(&sql);
-		buf_put_text(&sql, "SELECT treaty_at.plan_query($1, '{");
+		buf_put_text(&sql, "SELECT treaty_at.plan_query($1");
 		stmt.n_params = 1;
 	}
-	buf_put(&sql, buf_bytes(&oids));
-	buf_put_text(&sql, "}')::pg_catalog.text");
-	if (buf_error(&sql) != OK || buf_error(&oids) != OK)
+	buf_put_text(&sql, ", '");
+	probe_put_types(&sql, run);
+	buf_put_text(&sql, "')::pg_catalog.text");
+	if (buf_error(&sql) != OK)
 		return OK;
 	stmt.sql = buf_bytes(&sql);
 	stmt.params = params;

@@ -18,6 +18,14 @@
 /* Whether one statement may scan a table. It errs towards yes. */
 bool probe_is_needed(struct bytes text);
 
+/* Appends the oids that the application has declared for the parameters, as an array's literal. */
+void probe_put_types(struct buf *out, const struct at_run *run);
+
+/* Appends an array of the parameters' texts, which names them $2, $3…, and copies them to `params`.
+ * False if only the server can render one of them. */
+bool probe_put_values(struct buf *sql, const struct at_run *run,
+		      struct value *params);
+
 /* Waits for the present holders of the statement's rows. The local transaction has joined. */
 MUST_CHECK int probe_before(struct treaty_at *at, struct at_run *run,
 			    struct bytes text, bool *due);

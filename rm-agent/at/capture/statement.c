@@ -5,6 +5,7 @@
 #include "base/os/clock.h"
 #include "rm-agent/at/capture/branch.h"
 #include "rm-agent/at/capture/cause.h"
+#include "rm-agent/at/capture/gated.h"
 #include "rm-agent/at/capture/guarded.h"
 #include "rm-agent/at/capture/probe.h"
 #include "rm-agent/at/resource/capture_state.h"
@@ -170,18 +171,29 @@ static bool sends_probes(const struct capture_local *c)
 	" pg_catalog.set_config('treaty.queue', $3, true), pg_catalog.set_config('treaty.keeps', $4, true),"              \
 	" (nullif(pg_catalog.current_setting('treaty.hooked', true), '') = $1)::pg_catalog.text AS hooked"
 /* Promises the probes, and tells whether the session wants them, which the join may decide. If not,
- * it withdraws the promise. */
+ * it withdraws the promise. The surroundings precede its last column. */
 #define PROBING_JOIN                                                                                                  \
 	"SELECT pg_catalog.set_config('treaty.probes', CASE WHEN pg_catalog.concat("                                  \
 	"pg_catalog.current_setting('treaty.reads', true), pg_catalog.current_setting('treaty.default_reads', true))" \
-	" <> '' THEN 'on' ELSE 'off' END, true), hooked"                                                              \
+	" <> '' THEN 'on' ELSE 'off' END, true), " GATED_SURROUNDINGS                                                 \
+	", hooked"                                                                                                    \
 	" FROM (SELECT pg_catalog.set_config('treaty.probes', 'on', true), " JOIN                                     \
 	") joined"
 
-static void note_hook(struct treaty_at *at, const struct db_result *join)
+static void note_join(struct treaty_at *at, const struct db_result *join,
+		      bool has_surroundings)
 {
-	at->local.capture.hooked = bytes_equal(
-		db_value(join, 0, join->n_columns - 1).data, BYTES("true"));
+	struct capture_local *c = &at->local.capture;
+	struct bytes surroundings = BYTES("");
+
+	c->hooked = bytes_equal(db_value(join, 0, join->n_columns - 1).data,
+				BYTES("true"));
+	if (has_surroundings)
+		surroundings = db_value(join, 0, join->n_columns - 2).data;
+	if (surroundings.len >= sizeof c->surroundings)
+		surroundings.len = 0;
+	(void)snprintf(c->surroundings, sizeof c->surroundings, "%.*s",
+		       SPAN(surroundings));
 }
 
 /* Whether the present statement waits for undecided rows. */
@@ -190,10 +202,11 @@ static bool must_wait(const struct treaty_at *at, const struct treaty_tx *tx)
 	return tx || at->guarded.is_running;
 }
 
-#define LIFT_STRICT   "pg_catalog.set_config('treaty.strict', 'off', true)"
-#define ENTER_OUTSIDE "treaty_at.enter_outside($1, $2)::pg_catalog.text"
+#define LIFT_STRICT "pg_catalog.set_config('treaty.strict', 'off', true)"
+#define ENTER_OUTSIDE                                                          \
+	GATED_SURROUNDINGS ", treaty_at.enter_outside($1, $2)::pg_catalog.text"
 
-/* A guarded statement's join. Its last column is that of JOIN. */
+/* A guarded statement's join. Its last two columns are those of PROBING_JOIN. */
 static int add_entry(struct treaty_at *at, struct db_stmt *stmts, size_t *n)
 {
 	struct capture_local *c = &at->local.capture;
@@ -318,7 +331,7 @@ static int run_join(struct treaty_at *at, struct at_ahead *a)
 	if (!at->guarded.is_running)
 		at->local.capture.probes = bytes_equal(
 			db_value(&results[n - 1], 0, 0).data, BYTES("on"));
-	note_hook(at, &results[n - 1]);
+	note_join(at, &results[n - 1], true);
 	return OK;
 }
 
@@ -474,11 +487,47 @@ static bool must_say_nowait(struct treaty_at *at, struct bytes text)
 	       glance_has_nowait(SQL_POSTGRES, &at->scripts.options, text);
 }
 
-/* Where reads may wait, the join in `a` goes first, because its result tells whether they do.
- * If the statement needs `after`, that follows it directly. */
-static int add_probes(struct treaty_at *at, struct at_run *run,
-		      struct bytes text, struct bytes after, struct at_ahead *a)
+/* A plan does not show the table of a SELECT INTO, nor a cursor. */
+static bool can_reread(struct treaty_at *at, const struct sql_script *script)
 {
+	const struct bytes text = whole_text(script);
+
+	return script->statements->kind == SQL_READ &&
+	       !keeps_locks_of(at, text) && !begins_with(text, "DECLARE") &&
+	       !glance_mentions(text, BYTES("INTO")) &&
+	       capture_state_of(at->resource, false).version >= REREAD_VERSION;
+}
+
+static bool may_have_gate(struct treaty_at *at, const struct sql_script *script)
+{
+	const enum sql_kind kind = script->statements->kind;
+
+	return kind == SQL_UPDATE || kind == SQL_DELETE
+		       ? !keeps_locks_of(at, whole_text(script))
+		       : can_reread(at, script);
+}
+
+/* One statement's attempts. */
+struct attempts {
+	struct gated gated; /* of the present one */
+	bool was_shut;      /* a gate was, so the later ones have probes */
+	unsigned rereads_left;
+	bool repeats; /* the present one has had no effect, and another must follow */
+};
+
+static bool is_gated(const struct attempts *t)
+{
+	return t->gated.gate.text.len > 0;
+}
+
+/* Where reads may wait, the join in `a` goes first, because its result tells whether they do.
+ * If the statement needs a second probe or a gate's check, that follows it directly. In the application's
+ * transaction, a read's check can wait until it is known to have no rows. */
+static int add_probes(struct treaty_at *at, struct at_run *run,
+		      const struct sql_script *script, struct attempts *t,
+		      struct at_ahead *a)
+{
+	const struct bytes text = whole_text(script);
 	const bool keeps = keeps_locks_of(at, text);
 	const bool is_guarded = at->guarded.is_running;
 	bool due = false;
@@ -490,6 +539,12 @@ static int add_probes(struct treaty_at *at, struct at_run *run,
 	if (rc != OK || at->local.capture.hooked ||
 	    !(at->local.capture.probes || keeps) || !probe_is_needed(text))
 		return rc;
+	if (!t->was_shut && may_have_gate(at, script))
+		rc = gated_find(at, run, text, &t->gated);
+	if (is_gated(t) && !(gated_is_read(&t->gated) && local_is_open(at)))
+		a->stmts[a->n + 1 + a->n_behind++] = t->gated.check;
+	if (rc != OK || is_gated(t))
+		return rc;
 	if (must_say_nowait(at, text))
 		rc = at_db_code(
 			at, db_command(at->db, "SET LOCAL treaty.nowait = on"),
@@ -500,28 +555,58 @@ static int add_probes(struct treaty_at *at, struct at_run *run,
 		read_holder(at, at->error.holder);
 	if (due)
 		a->stmts[a->n + 1 + a->n_behind++] =
-			(struct db_stmt){ .sql = after };
+			(struct db_stmt){ .sql = t->rereads_left > 0
+							 ? PROBE_AFTER_OR_REPEAT
+							 : PROBE_AFTER };
 	return rc;
+}
+
+/* After a gated text has succeeded with so many rows: sets t->repeats if its gate was shut. */
+static int check_gate(struct treaty_at *at, struct at_run *run,
+		      struct attempts *t, const struct at_ahead *a,
+		      uint64_t n_rows)
+{
+	const struct db_result *answer = &a->results[a->n + 1];
+	struct db_result late;
+
+	if (gated_is_read(&t->gated) && n_rows > 0) {
+		answer = NULL;
+	} else if (gated_is_read(&t->gated) && local_is_open(at)) {
+		const int rc = db_exec(at->db, &t->gated.check, &at->call_arena,
+				       &late);
+
+		if (rc != OK) {
+			run->drop(run);
+			return fail_own(at, rc, "running the statement");
+		}
+		answer = &late;
+	}
+	t->repeats = t->was_shut = !gated_has_run(at, &t->gated, answer);
+	return OK;
 }
 
 /* Runs the statement in one round trip with those of `a`. Any before it end with a join. */
 static int run_among(struct treaty_at *at, struct at_run *run,
-		     const struct sql_statement *st, struct at_ahead *a)
+		     const struct sql_statement *st, struct attempts *t,
+		     struct at_ahead *a)
 {
+	struct bytes text = may_hide_more(st) ? run->sql : BYTES("");
 	struct at_done done = { 0 };
 	int rc;
 
 	run->request.plain = true;
 	/* Nothing here would notice DDL that outdates a prepared statement's types. */
-	run->keep = false;
+	run->keep = run->request.same_text = is_gated(t) && t->gated.keep;
+	if (is_gated(t))
+		text = t->gated.gate.text;
 	run->request.ahead = a->n + a->n_behind > 0 ? a : NULL;
-	rc = run->run(run, may_hide_more(st) ? run->sql : BYTES(""), false,
-		      &at->call_arena, &done);
+	rc = run->run(run, text, false, &at->call_arena, &done);
 	run->request.ahead = NULL;
 	if (a->n > 0 && a->done >= a->n)
-		note_hook(at, &a->results[a->n - 1]);
+		note_join(at, &a->results[a->n - 1], at->guarded.is_running);
 	if (rc == OK)
-		return OK;
+		return is_gated(t) ? check_gate(at, run, t, a, done.affected)
+				   : OK;
 	if (a->done != a->n)
 		rc = fail_own(at, rc, "running the statement");
 	else
@@ -571,40 +656,24 @@ static int name_locker(struct treaty_at *at, struct treaty_tx *tx)
 	return rc == OK ? OK : at_fail_db(at, rc, "announcing LOCK TABLE");
 }
 
-/* A plan does not show the table of a SELECT INTO, nor a cursor. */
-static bool can_reread(struct treaty_at *at, const struct sql_script *script)
-{
-	const struct bytes text = whole_text(script);
-
-	return script->statements->kind == SQL_READ &&
-	       !keeps_locks_of(at, text) && !begins_with(text, "DECLARE") &&
-	       !glance_mentions(text, BYTES("INTO")) &&
-	       capture_state_of(at->resource, false).version >= REREAD_VERSION;
-}
-
-/* *rereads says whether the caller can repeat the statement, and then whether it must. */
 static int try_in_transaction(struct treaty_at *at, struct at_run *run,
 			      const struct sql_script *script,
-			      struct treaty_tx *tx, bool *rereads)
+			      struct treaty_tx *tx, struct attempts *t)
 {
 	const struct sql_statement *st = script->statements;
 	const struct bytes text = sql_text(script, st->span);
 	const bool copies = glance_copies_with_client(text);
 	const enum row_locks locks = locks_of(at, text);
 	struct capture_local *c = &at->local.capture;
-	const bool asks_if_written = tx && !c->wrote && !copies;
-	const struct bytes after =
-		*rereads ? PROBE_AFTER_OR_REPEAT : PROBE_AFTER;
-	bool asks_to_reread = *rereads;
+	bool asks_if_written, asks_to_reread;
 	struct at_ahead a = { .n = 0 };
 	uint64_t sent_us;
 	int rc = tx ? enter(at, tx) : OK;
 
-	*rereads = false;
 	if (rc == OK && tx && st->kind == SQL_LOCK_TABLES && !c->has_joined &&
 	    !at->link.seata) {
 		rc = name_locker(at, tx);
-		return rc == OK ? run_among(at, run, st, &a) : rc;
+		return rc == OK ? run_among(at, run, st, t, &a) : rc;
 	}
 	/* libpq cannot copy in a pipeline. */
 	if (rc == OK)
@@ -612,12 +681,14 @@ static int try_in_transaction(struct treaty_at *at, struct at_run *run,
 			    : add_join(at, tx, at_lock_wait_ms(at), a.stmts,
 				       &a.n);
 	if (rc == OK && must_wait(at, tx) && !copies)
-		rc = add_probes(at, run, whole_text(script), after, &a);
+		rc = add_probes(at, run, script, t, &a);
 	if (rc == OK && errors_wait(at))
 		rc = cause_prepare(at);
 	if (rc != OK)
 		return rc;
-	asks_to_reread &= a.n_behind > 0;
+	asks_to_reread = t->rereads_left > 0 && a.n_behind > 0;
+	asks_if_written =
+		tx && !c->wrote && !copies && !gated_is_read(&t->gated);
 	if (begins_with(text, "DECLARE"))
 		c->cursors = both_locks(c->cursors, locks);
 	else if (must_wait(at, tx) && !copies)
@@ -630,13 +701,16 @@ static int try_in_transaction(struct treaty_at *at, struct at_run *run,
 	if (!tx && st->kind != SQL_READ && st->kind != SQL_SELECT_LOCK)
 		local_note_write(at);
 	sent_us = clock_us();
-	rc = run_among(at, run, st, &a);
+	rc = run_among(at, run, st, t, &a);
 	rc = await_causes(at, run, whole_text(script), at_lock_wait_ms(at),
 			  sent_us, rc);
-	*rereads = rc == OK && asks_to_reread &&
-		   !bytes_equal(db_value(&a.results[a.n + 1], 0, 0).data,
-				BYTES("false"));
-	if (rc != OK || *rereads || !asks_if_written ||
+	if (rc == OK && asks_to_reread) {
+		t->repeats =
+			!bytes_equal(db_value(&a.results[a.n + 1], 0, 0).data,
+				     BYTES("false"));
+		t->rereads_left--;
+	}
+	if (rc != OK || t->repeats || !asks_if_written ||
 	    db_value(&a.results[a.n + a.n_behind], 0, 0).data.len == 0)
 		return rc;
 	rc = announce(at, tx);
@@ -645,23 +719,32 @@ static int try_in_transaction(struct treaty_at *at, struct at_run *run,
 	return rc;
 }
 
+/* Whether another attempt must follow. If so, it forgets the last one. */
+static bool next_attempt(struct at_run *run, struct attempts *t)
+{
+	if (!t->repeats)
+		return false;
+	run->drop(run);
+	run->result.native = false;
+	t->gated = (struct gated){ 0 };
+	t->repeats = false;
+	return true;
+}
+
 static int run_in_transaction(struct treaty_at *at, struct at_run *run,
 			      const struct sql_script *script,
 			      struct treaty_tx *tx)
 {
-	unsigned left =
-		must_wait(at, tx) && can_reread(at, script) ? REREADS_MAX : 0;
+	struct attempts t = {
+		.rereads_left = must_wait(at, tx) && can_reread(at, script)
+					? REREADS_MAX
+					: 0
+	};
 	int rc;
 
-	for (;; left--) {
-		bool rereads = left > 0;
-
-		rc = try_in_transaction(at, run, script, tx, &rereads);
-		if (!rereads)
-			break;
-		run->drop(run);
-		run->result.native = false;
-	}
+	do
+		rc = try_in_transaction(at, run, script, tx, &t);
+	while (next_attempt(run, &t));
 	/* A failed transaction loses the setting by its rollback. */
 	if (must_wait(at, tx) && db_state(at->db) == DB_IN_TX &&
 	    must_say_nowait(at, whole_text(script))) {
@@ -676,8 +759,9 @@ static int run_in_transaction(struct treaty_at *at, struct at_run *run,
 	return rc;
 }
 
-static int try_alone(struct treaty_at *at, struct at_run *run,
-		     const struct sql_script *script, struct treaty_tx *tx)
+static int attempt_alone(struct treaty_at *at, struct at_run *run,
+			 const struct sql_script *script, struct treaty_tx *tx,
+			 struct attempts *t)
 {
 	const struct sql_statement *st = script->statements;
 	const uint32_t wait_ms = at_lock_wait_ms(at) < AUTOCOMMIT_WAIT_MS
@@ -692,7 +776,7 @@ static int try_alone(struct treaty_at *at, struct at_run *run,
 	if (rc == OK)
 		rc = add_join(at, tx, wait_ms, a.stmts, &a.n);
 	if (rc == OK)
-		rc = add_probes(at, run, whole_text(script), PROBE_AFTER, &a);
+		rc = add_probes(at, run, script, t, &a);
 	if (rc == OK)
 		add_wait(at, locks_of(at, run->sql), &a.stmts[a.n + 1],
 			 &a.n_behind);
@@ -711,11 +795,11 @@ static int try_alone(struct treaty_at *at, struct at_run *run,
 	if (rc == OK) {
 		const uint64_t sent_us = clock_us();
 
-		rc = run_among(at, run, st, &a);
+		rc = run_among(at, run, st, t, &a);
 		rc = await_causes(at, run, whole_text(script), wait_ms, sent_us,
 				  rc);
 	}
-	if (rc != OK) {
+	if (rc != OK || (tx && t->repeats)) {
 		local_abandon(at);
 		return rc;
 	}
@@ -726,6 +810,19 @@ static int try_alone(struct treaty_at *at, struct at_run *run,
 	rc = capture_branch_commit(at, tx, &a.results[a.n + a.n_behind], NULL);
 	if (rc != OK)
 		run->drop(run);
+	return rc;
+}
+
+/* Runs the statement in a local transaction of its own, or in two if its gate is shut. */
+static int try_alone(struct treaty_at *at, struct at_run *run,
+		     const struct sql_script *script, struct treaty_tx *tx)
+{
+	struct attempts t = { 0 };
+	int rc;
+
+	do
+		rc = attempt_alone(at, run, script, tx, &t);
+	while (next_attempt(run, &t));
 	return rc;
 }
 

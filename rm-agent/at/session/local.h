@@ -56,6 +56,8 @@ struct capture_local {
 	bool wrote;     /* false: not known to have written */
 	bool probes; /* its join has found treaty.reads set; see capture/probe.h */
 	bool hooked; /* and the extension's hook active, so no probe or wait is sent */
+	/* With .probes: what the join has found for GATED_SURROUNDINGS, or "" if that is too long. */
+	char surroundings[256];
 	enum row_locks cursors; /* of those that it has declared */
 	enum row_locks copied;  /* of a COPY, whose wait is due at the commit */
 	/* When capture_admit() has passed its last text, or 0 if no error of that must wait. */

@@ -133,6 +133,9 @@ struct at_run {
 	 * server looks for its tables there. */
 	const char *elsewhere;
 	bool keep; /* the shape may keep it prepared */
+	/* PostgreSQL: a number that lasts as long as the application's named statement, or NULL.
+	 * It is 0 until capture/gated.h sets it. A kept text belongs to one number. */
+	uint64_t *serial;
 	/* PostgreSQL: it shares the server's implicit transaction with other
 	 * statements, up to at_end_batch(). */
 	bool in_batch;

@@ -21,7 +21,8 @@ struct prepared {
 	char *query;
 	Oid *types;
 	int n_types;
-	uint64_t sure; /* .doubts when the server was known to have it so */
+	uint64_t sure;   /* .doubts when the server was known to have it so */
+	uint64_t serial; /* see at_run */
 };
 
 struct pq_shape {
@@ -490,7 +491,7 @@ static void list_params(const struct call *c, struct pq_param *out)
 	}
 }
 
-static int protect(struct call *c, const char *sql)
+static int protect(struct call *c, struct prepared *p, const char *sql)
 {
 	const size_t n = c->n > 0 ? (size_t)c->n : 0;
 	struct pq_param *params =
@@ -502,6 +503,7 @@ static int protect(struct call *c, const char *sql)
 	c->call = (struct pq_call){
 		.run = { .shape.several = !c->params && !c->name,
 			 .keep = c->name != NULL,
+			 .serial = p && c->name ? &p->serial : NULL,
 			 .drop = drop },
 		.at = c->at,
 		.own = { .send = send_native, .receive = receive_native },
@@ -561,7 +563,7 @@ static PGresult *exec(struct call *c, struct prepared *p, const char *sql)
 	if (p)
 		rc = prepared_check(c->at, p);
 	if (rc == OK)
-		rc = protect(c, sql);
+		rc = protect(c, p, sql);
 	arena_reset(&c->at->call_arena);
 	if (rc != OK && !c->result)
 		c->result = error_result(c->at);

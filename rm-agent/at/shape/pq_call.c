@@ -2,6 +2,8 @@
 
 #include "rm-agent/at/wrap.h"
 
+#include <inttypes.h>
+
 /* ---- parameters ---- */
 
 bool pq_params_need_types(const struct pq_param *params, size_t n)
@@ -101,7 +103,8 @@ static struct bytes kept_key(const struct pq_call *call, struct bytes text,
 	    call->at->unstable)
 		return BYTES("");
 	buf_init(&key, &arena->as_mem);
-	buf_put_text(&key, "types");
+	buf_printf(&key, "%" PRIu64 " types",
+		   call->run.serial ? *call->run.serial : 0);
 	for (size_t i = 0; i < call->run.n_params; i++)
 		buf_printf(&key, " %u", (unsigned)call->params[i].type);
 	buf_put_char(&key, ':');

@@ -26,6 +26,7 @@ capture_script(waits long)
 capture_script(reads long)
 capture_script(floor long)
 capture_script(probes long)
+capture_script(gates long)
 capture_script(blockers long)
 capture_script(on_call long)
 capture_script(vacuum long)
@@ -48,6 +49,7 @@ capture_script(leaks live ENVIRONMENT ${leaks})
 capture_script(leaks extra AS mysql/capture_leaks ENVIRONMENT ${leaks} SERVERS_POSTGRESQL=postgresql18)
 capture_script(hooked_clients live ENVIRONMENT CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
 capture_script(guarded_clients live ENVIRONMENT CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
+capture_script(gated_clients live ENVIRONMENT CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
 capture_script(kept_locks live ENVIRONMENT CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
 capture_script(kept_locks extra AS mysql/capture_kept_locks
                ENVIRONMENT CAPTURE_SHELL=$<TARGET_FILE:capture_shell> SERVERS_MARIADB=mysql SERVERS_POSTGRESQL=postgresql18)
@@ -60,6 +62,7 @@ capture_script(reads extra AS mysql/capture_reads ENVIRONMENT SERVERS_POSTGRESQL
 capture_script(reads mysql AS mysql/capture_reads_short ENVIRONMENT SERVERS_POSTGRESQL=postgresql18 COUNT=60
                "CASE=test_random usual_statements a_probe_runs a_read_by_key")
 capture_script(probes extra AS mysql/capture_probes ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)
+capture_script(gates extra AS mysql/capture_gates ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)
 capture_script(waits extra AS mysql/capture_waits ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)
 
 # The same with the extension. Every run of CI has those that shares.py names in NATIVE.
@@ -70,7 +73,7 @@ foreach(name hook twins half_done queues routines errors outside)
   capture_script(${name} extra AS mysql/capture_${name} ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)
 endforeach()
 set(native CAPTURE_NATIVE=yes CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
-foreach(name admin agent blockers books ddl deadlocks direct drain dump_0_7_0 dump_0_8_0 dump_0_9_0 floor guard
+foreach(name admin agent blockers books ddl deadlocks direct drain dump_0_7_0 dump_0_8_0 dump_0_9_0 floor gates guard
              kept_locks on_call operations probes reads renames service_role short_paths switch undo vacuum waits)
   capture_script(${name} long AS live/capture_${name}_native ENVIRONMENT ${native})
 endforeach()

@@ -9,6 +9,8 @@
  * and "XID OUTSIDE SQL" in a treaty_outside() within that transaction.
  * "none RETRY CODE SQL" runs the text in a treaty_retry() of two attempts, whose function returns
  * CODE after an error. Its row has the result and the number of attempts.
+ * In place of the SQL, "\prepare NAME SQL" prepares a statement, and "\execute NAME VALUE…" runs it.
+ * The name "-" is the unnamed statement's.
  *
  * Each line of the output is the SQLSTATE, or 00000, then a
  * tab and the command tag or the message, then a tab before each row, whose values "|" separates.
@@ -58,6 +60,23 @@ static int run_xa(struct treaty *t, const char *dsn, const char *sql)
 	return rc;
 }
 
+/* `words` are the verb, the name, and the text or the values. */
+static PGresult *run_prepared(PGconn *conn, const char *words)
+{
+	char verb[16] = "", name[64] = "", first[64], second[64];
+	const char *const values[] = { first, second };
+	int end = 0;
+	const int n = sscanf(words, "%15s %63s%n %63s %63s", verb, name, &end,
+			     first, second);
+
+	if (strcmp(name, "-") == 0)
+		name[0] = '\0';
+	return strcmp(verb, "prepare") == 0
+		       ? treaty_PQprepare(conn, name, words + end, 0, NULL)
+		       : treaty_PQexecPrepared(conn, name, n - 2, values, NULL,
+					       NULL, 0);
+}
+
 static void run_line(struct treaty_at *at, PGconn *conn, const char *context,
 		     const char *text)
 {
@@ -74,7 +93,8 @@ static void run_line(struct treaty_at *at, PGconn *conn, const char *context,
 	} else if (strcmp(context, "exec") == 0) {
 		print_code(treaty_at_exec(at, text, NULL, 0, NULL));
 	} else {
-		r = treaty_PQexec(conn, text);
+		r = text[0] == '\\' ? run_prepared(conn, text + 1)
+				    : treaty_PQexec(conn, text);
 		print_result(r);
 		PQclear(r);
 	}

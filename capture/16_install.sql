@@ -249,6 +249,12 @@ BEGIN
     treaty_at.refuse_hidden_cause, treaty_at.await_caught_error, treaty_at.lost_writes, treaty_at.await_lost_writes,
     treaty_at.scan_counts, treaty_at.scanned_since, treaty_at.await_failed_calls,
     treaty_at.may_have_changed, treaty_at.await_source, treaty_at.await_failed_uses, treaty_at.await_failed_plan,
+    -- Gates. A term tells only a caller that may read the whole table about a value.
+    treaty_at.gated_text, treaty_at.terms_sql, treaty_at.add_condition, treaty_at.quiet_target,
+    treaty_at.without_strings, treaty_at.typed_name_pattern, treaty_at.write_pattern,
+    treaty_at.has_meaning, treaty_at.has_meaning_now, treaty_at.planned_meaning, treaty_at.shut, treaty_at.was_shut,
+    treaty_at.open_write, treaty_at.after_gate, treaty_at.count_written,
+    treaty_at.key_is_clear, treaty_at.keys_are_clear, treaty_at.fields_are_clear,
     -- Routines. Their source is no secret in PostgreSQL.
     treaty_at.has_routines, treaty_at.may_have_uses, treaty_at.uses_of_plan, treaty_at.used_tables,
     treaty_at.routine_entry, treaty_at.note_uses, treaty_at.await_uses, treaty_at.settle_uses,

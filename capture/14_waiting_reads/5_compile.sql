@@ -160,9 +160,11 @@ BEGIN
 END $$;
 
 -- A text's compiled probe, as a JSON object, or NULL if the client must use the four steps for now.
--- `declared` has the types that the driver gives the parameters, or 0. A client reads only two members:
---   types  the oids of the parameters' types
---   plain  whether after_text() alone will do
+-- `declared` has the types that the driver gives the parameters, or 0. A client reads only these members:
+--   types   the oids of the parameters' types
+--   plain   whether after_text() alone will do
+--   gate    null, or a text that takes the place of this one and its probes (7_gate.sql)
+--   by_key  whether it writes at most one row, whose lock then guards it
 --
 -- A generic plan locks tables that the statement's own plan prunes, above all partitions and children.
 -- So a text that names their parent is not planned. An inlined function can hide that name; therefore
@@ -180,7 +182,9 @@ DECLARE
   tables oid[];
   query text;
   constants text;
-  probe text;
+  own_text text;
+  by_key boolean;
+  probe jsonb;
 BEGIN
   epoch := treaty_at.epoch();
   statement := pg_catalog.rtrim(statement, E'; \t\r\n');
@@ -194,6 +198,7 @@ BEGIN
   ELSIF treaty_at.names_parent_table(statement) THEN
     RETURN NULL;
   END IF;
+  own_text := statement;
   statement := treaty_at.signature_sql(declared) || statement;
   SELECT * INTO plan, types FROM treaty_at.plan_of(statement, NULL);
   tables := treaty_at.tables_of(plan);
@@ -203,6 +208,7 @@ BEGIN
     RAISE 'it has several plans, too many scans or parameters, or a partition or child';
   END IF;
 
+  by_key := treaty_at.writes_by_key(plan);
   names := ARRAY(SELECT pg_catalog.format_type(t, -1) FROM pg_catalog.unnest(types) t);
   plan := treaty_at.disguise_parameters(plan, names);
   query := CASE WHEN tables = '{}' THEN 'SELECT WHERE false' ELSE pg_catalog.regexp_replace(
@@ -220,8 +226,9 @@ BEGIN
     'name', 'treaty_at_probe_'
       || pg_catalog.left(pg_catalog.encode(pg_catalog.sha256(pg_catalog.textsend(query || types::text)), 'hex'), 32),
     'query', query, 'constants', constants, 'statement', statement, 'surroundings', treaty_at.surroundings(),
-    'epoch', epoch, 'searches', treaty_at.compile_lock_searches(plan, names),
+    'epoch', epoch, 'by_key', by_key, 'searches', treaty_at.compile_lock_searches(plan, names),
     'uses', CASE WHEN treaty_at.may_have_uses(plan::text) THEN treaty_at.uses_of_plan(plan) END);
+  probe := probe || pg_catalog.jsonb_build_object('gate', treaty_at.gated_text(own_text, declared, plan, probe));
   RAISE 'compiled'; -- only a rollback releases the plan's locks
 EXCEPTION WHEN OTHERS THEN
   -- Also a busy table, row-level security, or the statement's own error, which the four steps report.

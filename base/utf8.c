@@ -114,3 +114,9 @@ struct bytes utf8_skip_mark(struct bytes b)
 		return b;
 	return (struct bytes){ b.data + 3, b.len - 3 };
 }
+
+bool utf8_has_utf16_mark(struct bytes b)
+{
+	return b.len >= 2 && (memcmp(b.data, "\xff\xfe", 2) == 0 ||
+			      memcmp(b.data, "\xfe\xff", 2) == 0);
+}

@@ -17,6 +17,11 @@ size_t utf8_decode(struct bytes b, uint32_t *code);
 /* Without the byte-order mark that some editors put in front. */
 struct bytes utf8_skip_mark(struct bytes b);
 
+/* Whether b begins with UTF-16's byte-order mark, as a file that Windows PowerShell
+ * has written does. */
+bool utf8_has_utf16_mark(struct bytes b);
+#define UTF8_NOT_UTF16 "is UTF-16; save it as UTF-8"
+
 /* How many bytes at the beginning of b are well-formed characters other than
  * those of ASCII. */
 size_t utf8_beyond_ascii(struct bytes b);

@@ -170,6 +170,8 @@ static int take_lines(const struct key *k, struct secret *s, struct buf *why)
 		(struct bytes){ (const uint8_t *)s->text, s->len });
 	int rc = OK;
 
+	if (utf8_has_utf16_mark(rest))
+		return refuse(k, why, E_INVALID, UTF8_NOT_UTF16);
 	while (rc == OK && rest.len > 0) {
 		const uint8_t *nl = memchr(rest.data, '\n', rest.len);
 		size_t n = nl ? (size_t)(nl - rest.data) : rest.len;

@@ -1,6 +1,7 @@
 #include "base/os/conf_file.h"
 
 #include "base/conf/conf_line.h"
+#include "base/utf8.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -47,11 +48,8 @@ int conf_file_read(const char *path, int *number, conf_line_fn *on_line,
 		char *text = line + (conf_skip_blanks(line) - line);
 
 		++*number;
-		if (strncmp(line, "\xff\xfe", 2) == 0 ||
-		    strncmp(line, "\xfe\xff", 2) == 0) {
-			buf_printf(why,
-				   "%s: the file is UTF-16; save it as UTF-8",
-				   path);
+		if (utf8_has_utf16_mark(bytes_of(line))) {
+			buf_printf(why, "%s: the file " UTF8_NOT_UTF16, path);
 			rc = E_INVALID;
 		} else if (strcspn(line, "\n") > CONF_LINE_MAX) {
 			buf_printf(why, "%s:%d: a line longer than %d bytes",

@@ -1,6 +1,7 @@
 #include "base/sidecar/secret.h"
 
 #include "base/os/secret_access.h"
+#include "base/utf8.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -29,6 +30,8 @@ int secret_read_file(const char *path, struct buf *out, struct buf *why)
 	} else if (!fgets(line, sizeof line, f) || strcspn(line, "\r\n") == 0) {
 		buf_printf(why, "password_file %s: its first line is empty",
 			   path);
+	} else if (utf8_has_utf16_mark(bytes_of(line))) {
+		buf_printf(why, "password_file %s: it " UTF8_NOT_UTF16, path);
 	} else if (strcspn(line, "\r\n") > SECRET_MAX) {
 		buf_printf(
 			why,
@@ -36,7 +39,7 @@ int secret_read_file(const char *path, struct buf *out, struct buf *why)
 			path, SECRET_MAX);
 	} else {
 		line[strcspn(line, "\r\n")] = '\0';
-		buf_put_text(out, line);
+		buf_put(out, utf8_skip_mark(bytes_of(line)));
 		rc = buf_error(out);
 	}
 	explicit_bzero(line, sizeof line);

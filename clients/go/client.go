@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+	"unicode/utf8"
 
 	"treaty.invalid/treaty/internal/scope"
 )
@@ -146,6 +147,9 @@ func tokenSource(token, file string) func() (string, error) {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			return "", fmt.Errorf("reading the token: %w", err)
+		}
+		if !utf8.Valid(text) {
+			return "", fmt.Errorf("the token file %s is UTF-16 or in another encoding; save it as UTF-8", file)
 		}
 		words := strings.Fields(strings.TrimPrefix(string(text), "\ufeff"))
 		if len(words) == 0 {

@@ -307,11 +307,16 @@ int replace_session(struct cli *c, const char *line)
 
 static int from_file(struct cli *c, const char *path)
 {
-	c->token = first_word(c, read_text(c, path));
+	const char *text = read_text(c, path);
+	bool is_utf16 = text && utf8_has_utf16_mark(bytes_of(text));
+
+	c->token = is_utf16 ? NULL : first_word(c, text);
 	if (c->token)
 		return EXIT_OK;
 	complain("%s: %s", path,
-		 errno ? strerror(errno) : "the file contains no token");
+		 !text      ? strerror(errno)
+		 : is_utf16 ? "the file " UTF8_NOT_UTF16
+			    : "the file contains no token");
 	return EXIT_USAGE;
 }
 

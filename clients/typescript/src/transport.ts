@@ -212,6 +212,8 @@ export class Transport {
 
 	async #authorization(): Promise<http.OutgoingHttpHeaders> {
 		const token = this.#token ?? (this.#tokenFile && (await readFile(this.#tokenFile, 'utf8')).trim().split(/\s/)[0]);
+		if (token?.includes('\uFFFD'))
+			throw new Error(`the token file ${this.#tokenFile} is UTF-16 or in another encoding; save it as UTF-8`);
 		return token ? { authorization: `Bearer ${token}` } : {};
 	}
 

@@ -74,6 +74,8 @@ int secret_file_read(struct buf *out, const char *path, struct buf *error)
 	(void)close(fd);
 	if (rc == E_IO)
 		return refuse(error, path, "it cannot be read", E_IO);
+	if (rc == OK && utf8_has_utf16_mark(buf_bytes(out)))
+		return refuse(error, path, "it " UTF8_NOT_UTF16, E_INVALID);
 	if (rc == OK) {
 		const struct bytes all = buf_bytes(out);
 		const struct bytes secret = secret_trim(all);

@@ -41,6 +41,11 @@ static void test_marks_and_blanks_around_a_secret_are_not_read(void **state)
 		assert_string_equal(buf_text(&text), "a secret");
 		buf_fini(&text);
 	}
+	assert_int_equal(pwrite(fd, "\xff\xfez", 4, 0), 4);
+	buf_init(&text, &mem_heap);
+	assert_int_equal(secret_file_read(&text, path, &error), E_INVALID);
+	assert_non_null(strstr(buf_text(&error), "is UTF-16"));
+	buf_fini(&text);
 	assert_int_equal(secret_trim(BYTES(" \n")).len, 0);
 	assert_int_equal(secret_trim((struct bytes){ 0 }).len, 0);
 	buf_fini(&error);

@@ -124,9 +124,11 @@ class Coordinator:
         if not token and path:
             with open(path, "rb", buffering=0) as file:
                 token = "".join(file.read().decode("utf-8-sig", "replace").split()[:1])
+            if "\ufffd" in token:
+                raise ValueError(f"the token file {path} is UTF-16 or in another encoding; save it as UTF-8")
         if token and not re.fullmatch(r"[!-~]+", token.strip()):
             # http.client would reject it too, but would quote it.
-            raise ValueError("the Treaty token is not printable ASCII, or its file is UTF-16")
+            raise ValueError("the Treaty token is not printable ASCII")
         return {"Authorization": "Bearer " + token.strip()} if token else {}
 
     def _send(

@@ -5,6 +5,7 @@ import java.lang.System.Logger.Level;
 import java.net.ConnectException;
 import java.net.URI;
 import java.net.URLEncoder;
+import java.nio.charset.CharacterCodingException;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -234,6 +235,8 @@ public final class Coordinator {
         String word;
         try {
             word = (token != null ? token : Files.readString(tokenFile)).replace("\uFEFF", "").strip().split("\\s")[0];
+        } catch (CharacterCodingException e) {
+            throw new IOException("the token file " + tokenFile + " is UTF-16 or in another encoding; save it as UTF-8", e);
         } catch (IOException e) {
             throw new IOException("cannot read the token: " + e, e);
         }

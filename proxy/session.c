@@ -462,6 +462,8 @@ static void put_report(const struct session *s, struct buf *out)
 		   served ? "yes" : "no");
 	if (s->upstream->dialect == DIALECT_POSTGRES)
 		buf_put_text(out, "inherits=yes ");
+	if (s->upstream->n_hosts > 1)
+		buf_put_text(out, "fails_over=yes ");
 	if (!treaty_connected(s->proxy->agent))
 		buf_put_text(out, "connected=no ");
 	if (served)

@@ -12,6 +12,7 @@
  * `serves` says whether it runs phase two for the connection's database.
  * If so, `detector_lacks` follows it, with the answer of at_resource_detector_lacks().
  * On PostgreSQL, `inherits=yes` says that the proxy has INHERITS_WAITING_READS.
+ * `fails_over=yes` says that its URL of the database lists several hosts.
  * `connected=no` says that it has no connection to its coordinator.
  * `data_columns=LIST;` comes before `version_columns`, unless it is empty.
  * A message without the final semicolon was cut.

@@ -664,6 +664,11 @@ bool identity_is_copy(struct identity *id)
 	return last_sighting(id).tenure == TENURE_COPY;
 }
 
+bool identity_is_standby(struct identity *id)
+{
+	return last_sighting(id).tenure == TENURE_STANDBY;
+}
+
 bool identity_is_reachable(struct identity *id)
 {
 	return last_sighting(id).reachable;

@@ -63,6 +63,8 @@ MUST_CHECK int identity_find(const struct identity_options *like, struct db *db,
 bool identity_is_holder(struct identity *id);
 /* Whether another server held it, or may have. */
 bool identity_is_copy(struct identity *id);
+/* Whether the server was read-only at the last check. */
+bool identity_is_standby(struct identity *id);
 /* Changes with the instance and with those two answers. 0: the server is down or read-only,
  * or has another id now. */
 uint64_t identity_version(struct identity *id);

@@ -8,6 +8,7 @@
 #include "rm-agent/duty.h"
 
 #include <signal.h>
+#include <stdio.h>
 #include <time.h>
 
 /*
@@ -304,6 +305,7 @@ enum keeper_duty {
 	DUTY_ADMIN,
 	DUTY_WAITERS,
 	DUTY_TABLES,
+	DUTY_LIST,
 	DUTIES,
 };
 
@@ -316,6 +318,7 @@ static const char *const duty_names[DUTIES] = {
 	[DUTY_ADMIN] = "the check of capture's admin",
 	[DUTY_WAITERS] = "looking for waiters and drains",
 	[DUTY_TABLES] = "checking the undo table",
+	[DUTY_LIST] = "reporting the list of tables",
 };
 
 /* A standby has no duties, and a server that is down is one problem instead of several. It is
@@ -335,6 +338,19 @@ static void watch_reachability(struct at_resource *r, struct duty *duties)
 	if (identity_version(r->identity) == 0)
 		for (int i = DUTY_SERVER + 1; i < DUTIES; i++)
 			duty_note(&duties[i], OK);
+}
+
+/* The handle may have met a replica first, and this server afterwards. */
+static void offer_once_writable(struct at_resource *r)
+{
+	struct treaty *t = r->link.treatyd;
+	struct at_resource *first =
+		t ? agent_resource_find(t, bytes_of(r->id)) : NULL;
+
+	if (first && first->awaits_primary &&
+	    identity_version(r->identity) != 0 &&
+	    agent_resource_announce(t, bytes_of(r->id)) == OK)
+		first->awaits_primary = false;
 }
 
 bool keeper_nap(struct at_resource *r, uint64_t ms)
@@ -410,6 +426,39 @@ static void watch_tables(struct at_resource *r, struct duty *duty,
 	*checked_ms = clock_ms();
 }
 
+/* After a failover, other databases' connections lock this one's rows under a second id. */
+static void watch_list(struct at_resource *r, struct duty *duty,
+		       uint64_t *listed_ms)
+{
+	char server[INSTANCE_TEXT_MAX],
+		alias[sizeof server + sizeof r->database];
+	const char *ids[] = { r->id, NULL, NULL };
+	struct db_error error;
+	struct db *db;
+	int rc;
+
+	if (!resource_may_have_list(r) || !identity_is_holder(r->identity) ||
+	    !identity_is_reachable(r->identity) ||
+	    (clock_ms() - *listed_ms < TABLES_MS &&
+	     !list_copy_is_old(&r->listed) &&
+	     !list_copy_is_unreported(&r->listed, r->link.treatyd)))
+		return;
+	*listed_ms = clock_ms();
+	db = resource_take_unchecked(r, &error, &rc);
+	if (!db) /* watch_tables() reports that */
+		return;
+	identity_lock_prefix(r->identity, server);
+	(void)snprintf(alias, sizeof alias, "%s%s", server, r->database);
+	if (server[0] && strcmp(alias, r->id) != 0)
+		ids[1] = alias;
+	rc = list_copy_read(&r->listed, db);
+	duty_note(duty,
+		  rc == OK ? list_copy_report(&r->listed, db, r->link.treatyd,
+					      r->database, ids)
+			   : resource_fail(db, rc, "reading " LISTED_TABLE));
+	resource_give(r, db);
+}
+
 static void *keep(void *arg)
 {
 	struct at_resource *r = arg;
@@ -417,7 +466,7 @@ static void *keep(void *arg)
 		r->log.dialect == DIALECT_MYSQL ? MYSQL_FLUSH_MS : FLUSH_MS;
 	uint64_t pause_ms = flush_ms, since_purge_ms = PURGE_MS;
 	uint64_t swept_ms = clock_ms(), checked_ms = swept_ms;
-	uint64_t polled_ms = 0;
+	uint64_t polled_ms = 0, listed_ms = swept_ms;
 	struct duty duties[DUTIES];
 	bool first = true;
 
@@ -452,7 +501,9 @@ static void *keep(void *arg)
 				  capture_report_waiters(r));
 		}
 		watch_tables(r, &duties[DUTY_TABLES], &checked_ms);
+		watch_list(r, &duties[DUTY_LIST], &listed_ms);
 		watch_reachability(r, duties);
+		offer_once_writable(r);
 		resource_trim_pool(r, POOL_MAX, POOL_BURST_MS);
 		(void)keeper_nap(r, pause_ms);
 		since_purge_ms += pause_ms;

@@ -216,6 +216,29 @@ const char *at_resource_detector_lacks(struct at_resource *r, const char *user)
 	return lack;
 }
 
+uint64_t at_resource_listed_tables(struct at_resource *r, struct arena *arena,
+				   struct bytes *names)
+{
+	int rc = E_CLOSED;
+
+	/* The server may have closed every idle connection of the pool. */
+	for (int i = 0;
+	     rc == E_CLOSED && i <= POOL_MAX && list_copy_is_old(&r->listed);
+	     i++) {
+		struct db_error error;
+		struct db *db = resource_take_unchecked(r, &error, &rc);
+
+		if (!db)
+			break;
+		rc = list_copy_read(&r->listed, db);
+		resource_give(r, db);
+	}
+	return resource_may_have_list(r)
+		       ? list_copy_get(&r->listed, r->link.treatyd, arena,
+				       names)
+		       : 0;
+}
+
 /* Every column, so that every index and check of the table is compiled. */
 static void put_update(struct buf *sql, const struct table *t)
 {
@@ -293,6 +316,7 @@ void at_resource_release(struct at_resource *r)
 	identity_free(r->identity);
 	logins_free(r->logins);
 	shared_catalog_fini(&r->catalog);
+	list_copy_fini(&r->listed);
 	at_undo_sql_fini(&r->sql);
 	at_undo_sql_fini(&r->guard);
 	at_options_fini(&r->opt);
@@ -347,6 +371,7 @@ static struct at_resource *resource_new(const struct at_link *link,
 		return NULL;
 	init_locks(r);
 	shared_catalog_init(&r->catalog);
+	list_copy_init(&r->listed);
 	r->holders = 1;
 	r->link = *link;
 	r->id = mem_text(&mem_heap, id);
@@ -462,6 +487,9 @@ static int set_up(struct at_resource *r, struct db *db)
 		home_set_up(r, own);
 	if (rc == OK)
 		keeper_watch_durability(r, own);
+	/* The keeper repeats it. */
+	if (rc == OK && resource_may_have_list(r))
+		(void)!list_copy_read(&r->listed, own);
 	resource_give(r, own);
 	if (rc == OK)
 		(void)capture_state_of(r, true);
@@ -481,6 +509,10 @@ static int offer_database(const struct at_link *link, struct at_resource *r,
 	struct buf name;
 	int rc;
 
+	/* On a replica it can undo nothing. The keeper offers it after a promotion. */
+	r->awaits_primary = link->treatyd && !r->opt.no_thread &&
+			    !r->delegates && identity_is_standby(r->identity);
+	handler.withheld |= r->awaits_primary;
 	buf_init(&name, &mem_heap);
 	db_client_put_database(&name, &client);
 	handler.database = buf_bytes(&name);

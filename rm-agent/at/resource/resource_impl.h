@@ -12,6 +12,7 @@
 #include "rm-agent/at/resource/resource.h"
 #include "rm-agent/at/resource/shared_catalog.h"
 #include "rm-agent/at/resource/wait_watch.h"
+#include "rm-agent/listed/list_copy.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -53,8 +54,10 @@ struct at_resource {
 	struct undo_log guard_log; /* see guard.c */
 	struct at_undo_sql guard;  /* all NULL: none */
 	struct shared_catalog catalog;
-	atomic_bool only_capture;    /* there is no undo table for the parser */
-	atomic_bool delegates;       /* at_resource_delegates() */
+	atomic_bool only_capture; /* there is no undo table for the parser */
+	atomic_bool
+		awaits_primary; /* not offered yet: its server is read-only */
+	atomic_bool delegates;  /* at_resource_delegates() */
 	atomic_bool tables_suspect;  /* check them before the next write */
 	atomic_bool is_durable;      /* the server, when last seen */
 	_Atomic uint64_t generation; /* of the undo table; 0: none */
@@ -65,6 +68,8 @@ struct at_resource {
 	_Atomic uint64_t queued_ms, shared_pool_ms;
 	struct capture_waiters waiters;
 	struct wait_watch watch;
+	struct list_copy
+		listed; /* absent unless it is on MySQL, with treatyd */
 
 	pthread_mutex_t lock; /* guards what follows */
 	pthread_cond_t changed;
@@ -168,6 +173,11 @@ MUST_CHECK int keeper_start(struct at_resource *r);
 void keeper_stop(struct at_resource *r);
 /* Reads MySQL's settings for durability again. A failure leaves the last verdict. */
 void keeper_watch_durability(struct at_resource *r, struct db *db);
+/* Whether its database can have a list of tables. */
+static inline bool resource_may_have_list(const struct at_resource *r)
+{
+	return r->log.dialect == DIALECT_MYSQL && r->link.treatyd;
+}
 /* Old defence rows, and undo rows that a crash has left. */
 MUST_CHECK int keeper_purge(struct at_resource *r);
 

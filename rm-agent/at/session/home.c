@@ -64,6 +64,17 @@ static int enter_home(struct treaty_at *at, struct treaty_tx *tx,
 
 	if (rc != OK)
 		return rc;
+	/* A replica lags behind the locks: it may still show a row that a rollback has
+	 * restored. */
+	if (identity_is_standby(at_resource_identity(at->resource))) {
+		if (tx && tx != at->outside && !needs_undo)
+			return at_fail(
+				at, E_UNSUPPORTED,
+				"refused: a statement of %s must wait for undecided rows, which a read-only server cannot do; read on the primary",
+				at->link.xid(tx));
+		if (!needs_undo)
+			return OK;
+	}
 	if (tx && at->server->local_create_time)
 		at_resource_follow_restart(at->resource, at->db);
 	name_coordinator(at, tx, coordinator);
@@ -78,6 +89,11 @@ static int enter_home(struct treaty_at *at, struct treaty_tx *tx,
 			     : OK;
 	else if (rc == E_DENIED)
 		(void)at_fail(at, rc, "refused: %s", buf_text(&why));
+	else if (rc != OK &&
+		 identity_is_standby(at_resource_identity(at->resource)))
+		(void)at_fail(
+			at, rc,
+			"refused: this server is read-only; write on the primary");
 	else if (rc != OK)
 		(void)at_fail(at, rc,
 			      "looking for the home of the database: %s",

@@ -25,6 +25,7 @@ struct exam {
 	struct db *db;
 	const struct capture_report *capture;
 	enum exam_route route;
+	bool lists_hosts; /* the URL has several */
 	const char *
 		proxy_report; /* base/conf/proxy_report.h; "" unless ROUTE_PROXY */
 };
@@ -56,12 +57,14 @@ void exam_direct_writes(struct exam *e);
 
 void exam_deadlocks(struct exam *e);
 
-/* ---- data.c: version columns, durable commits and purges ---- */
+/* ---- data.c: version columns, durable commits, failover and purges ---- */
 
 void exam_data(struct exam *e);
 
 /* ---- readiness.c: what `treaty at check` reports by itself, and the number of agents ---- */
 
+/* True after a finding that the server is read-only, where the other checks would mislead. */
+bool exam_finds_read_only(struct exam *e);
 void exam_readiness(struct exam *e);
 void exam_agents(struct exam *e);
 

@@ -228,6 +228,63 @@ static void check_durability(struct exam *e)
 	}
 }
 
+/* ---- failover ---- */
+
+/* Each query has a row if its name is true. my_synchronous needs two, because the semi-synchronous
+ * status is ON even without a replica. */
+static const char pg_synchronous[] =
+	"SELECT 1 WHERE pg_catalog.current_setting('synchronous_standby_names') <> ''";
+static const char pg_replicas[] =
+	"SELECT 1 FROM pg_catalog.pg_stat_replication r WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_replication_slots"
+	" WHERE active_pid = r.pid AND slot_type = 'logical')";
+static const char my_synchronous[] =
+	"SHOW GLOBAL STATUS WHERE Variable_name IN ('Rpl_semi_sync_master_clients', 'Rpl_semi_sync_source_clients',"
+	" 'Rpl_semi_sync_master_status', 'Rpl_semi_sync_source_status') AND Value NOT IN ('0', 'OFF')";
+static const char my_cluster[] =
+	"SHOW GLOBAL VARIABLES WHERE Variable_name IN ('wsrep_on', 'group_replication_group_name')"
+	" AND Value NOT IN ('', 'OFF')";
+static const char my_replicas[] =
+	"SELECT 1 FROM information_schema.PROCESSLIST WHERE COMMAND LIKE 'Binlog Dump%'";
+
+static void check_failover(struct exam *e)
+{
+	const bool pg = db_pg(e->db);
+	const bool has_target =
+		e->lists_hosts || strstr(e->proxy_report, " fails_over=yes ");
+	struct doctor *d = e->doctor;
+	struct db_result synchronous, cluster = { .n_rows = 0 }, replicas;
+
+	if (!exam_query(e, DOCTOR_FAILOVER,
+			pg ? pg_synchronous : my_synchronous, &synchronous) ||
+	    (!pg && !exam_query(e, DOCTOR_FAILOVER, my_cluster, &cluster)) ||
+	    !exam_query(e, DOCTOR_FAILOVER, pg ? pg_replicas : my_replicas,
+			&replicas))
+		return;
+	if (synchronous.n_rows >= (pg ? 1 : 2) || cluster.n_rows > 0) {
+		doctor_add(
+			d, DOCTOR_FAILOVER, FOUND_OK,
+			"a commit waits for another server; promote only such a one");
+		return;
+	}
+	if (!has_target && replicas.n_rows == 0) {
+		doctor_add(
+			d, DOCTOR_FAILOVER, FOUND_OK,
+			"this user sees no replica that a failover could promote");
+		return;
+	}
+	doctor_add(
+		d, DOCTOR_FAILOVER, has_target ? FOUND_PROBLEM : FOUND_WARNING,
+		"%s, and commits wait for no replica, so a failover can keep half of a global transaction",
+		has_target ? "the host list has a failover target"
+			   : "a replica is connected");
+	doctor_fix(
+		d,
+		has_target
+			? "make replication synchronous; if the servers share their storage, give the doctor --ignore failover"
+			: "make replication synchronous; if no replica is ever promoted, give the doctor --ignore failover",
+		NULL);
+}
+
 /* ---- purges ---- */
 
 static void check_purges(struct exam *e)
@@ -286,5 +343,6 @@ void exam_data(struct exam *e)
 	}
 	check_version_columns(e);
 	check_durability(e);
+	check_failover(e);
 	check_purges(e);
 }

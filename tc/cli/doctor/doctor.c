@@ -44,6 +44,20 @@ static struct db *open_service_url(struct doctor *d, const char *given,
 	return NULL;
 }
 
+static bool lists_hosts(const char *dsn)
+{
+	const char *hosts = strstr(dsn, "://"), *at;
+	size_t n;
+
+	if (!hosts)
+		return false;
+	hosts += 3;
+	n = strcspn(hosts, "/?");
+	at = memrchr(hosts, '@', n);
+	return at ? memchr(at, ',', n - (size_t)(at - hosts))
+		  : memchr(hosts, ',', n);
+}
+
 static void examine_database(struct doctor *d, const char *dsn, size_t number)
 {
 	struct cli *c = d->cli;
@@ -72,6 +86,7 @@ static void examine_database(struct doctor *d, const char *dsn, size_t number)
 			url.ignored);
 	exam_init(&e, d, db);
 	e.capture = &capture;
+	e.lists_hosts = lists_hosts(url.dsns[0]);
 	if (db_dialect(db) == DIALECT_MYSQL && !*db_facts(db).database) {
 		doctor_add(d, DOCTOR_DATABASE, FOUND_PROBLEM,
 			   "the URL names no database, so nothing was checked");
@@ -82,7 +97,7 @@ static void examine_database(struct doctor *d, const char *dsn, size_t number)
 			"capture's state is unreadable, so nothing was checked: %s",
 			db_error(db)->message);
 		doctor_fix(d, FIX_AS_ADMIN, FIX_INSTALL);
-	} else {
+	} else if (!exam_finds_read_only(&e)) {
 		exam_safeguards(&e);
 		exam_data(&e);
 		exam_readiness(&e);

@@ -10,7 +10,9 @@ void exam_init(struct exam *e, struct doctor *d, struct db *db)
 	const struct db_error *error;
 	const char *report;
 
-	*e = (struct exam){ d, db, NULL, ROUTE_DIRECT, "" };
+	*e = (struct exam){
+		.doctor = d, .db = db, .route = ROUTE_DIRECT, .proxy_report = ""
+	};
 	if (db_dialect(db) == DIALECT_SQLITE)
 		return;
 	e->route = ROUTE_UNKNOWN;

@@ -31,6 +31,7 @@ static const char *const code_names[DOCTOR_CODES] = {
 	[DOCTOR_DEADLOCKS] = "deadlocks",
 	[DOCTOR_VERSION_COLUMNS] = "version_columns",
 	[DOCTOR_DURABLE_COMMITS] = "durable_commits",
+	[DOCTOR_FAILOVER] = "failover",
 	[DOCTOR_VACUUM_BLOCKED] = "vacuum_blocked",
 	[DOCTOR_PURGE] = "purge",
 	[DOCTOR_NO_AGENT] = "no_agent",

@@ -169,6 +169,20 @@ static void check_heartbeat(struct exam *e)
 	}
 }
 
+bool exam_finds_read_only(struct exam *e)
+{
+	/* Under capture, check_heartbeat() reports a standby. */
+	if (e->capture->in_use || db_check_writable(e->db) == OK ||
+	    db_error(e->db)->class != DB_READONLY)
+		return false;
+	doctor_add(
+		e->doctor, DOCTOR_NO_AGENT, FOUND_PROBLEM,
+		"no global transaction can read or write on this server, and a proxy of it is no agent, because %s",
+		db_error(e->db)->message);
+	doctor_fix(e->doctor, "give the doctor the URL of the primary", NULL);
+	return true;
+}
+
 void exam_readiness(struct exam *e)
 {
 	if (strstr(e->proxy_report, " serves=no ")) {

@@ -28,6 +28,7 @@ from proxy_world import ProxyWorld, client_command, with_port
 USAGE, REFUSED, NOT_READY = 2, 5, 9
 ACCOUNT = "CREATE TABLE account (id int PRIMARY KEY, n int, version int); INSERT INTO account VALUES (1, 0, 1);"
 WRITE = "UPDATE account SET n = n + 1;"
+READ = "SELECT n FROM account WHERE id = 1;"
 JOIN = "BEGIN; SET LOCAL treaty.probes = on; SELECT treaty_at.join('127.0.0.1:7090:1', true); ROLLBACK;"
 SAFE_PROXY = ("--version-columns=account.version",)
 
@@ -367,6 +368,35 @@ def durable_commits():
         expect({}, POOLED, dsn)
 
 
+def a_read_only_server_and_an_asynchronous_target():
+    with proxied(*SAFE_PROXY) as dsn:
+        w.sql(w.dsn[MY], "SET GLOBAL read_only = ON")
+        late = w.proxy(*SAFE_PROXY, databases=[w.dsn[MY]])
+        for each in dsn, MY_SHOP:
+            expect({"no_agent": "problem"}, each)
+            check("it names the cause", "it is read-only" in not_ok(each)["no_agent"]["what"])
+        until("the late proxy is connected", lambda: len(w.tc.api("agents")["agents"]) == len(agents) + 2)
+        await_agents(len(agents) + 1)
+        xid = w.begin()
+        for start, is_refused in ("", False), (f"SET treaty_xid = '{xid}';", True):
+            argv = client_command(with_port(MY_SHOP, late.ports[MY]))
+            done = subprocess.run(argv, input=start + READ, capture_output=True, text=True, check=False)
+            check("only a global read fails", (done.returncode != 0) == is_refused, done)
+            check("the remedy", ("read on the primary" in done.stderr) == is_refused, done)
+        w.finish(xid, "rollback")
+        w.sql(w.dsn[MY], "SET GLOBAL read_only = OFF")
+        await_agents(len(agents) + 2)
+        late.stop()
+        await_agents(len(agents) + 1)
+    address = f"127.0.0.1:{urlsplit(w.dsn[MY]).port}"
+    listing = w.proxy(*SAFE_PROXY, databases=[w.dsn[MY].replace(address, f"{address},127.0.0.1:{free_port()}")])
+    await_agents(len(agents) + 1)
+    expect({"failover": "problem"}, with_port(MY_SHOP, listing.ports[MY]))
+    listing.stop()
+    await_agents(len(agents))
+    expect({"failover": "problem"}, url("shop", f"{PG_PORT},127.0.0.1:{free_port()}"))
+
+
 def the_daily_purge():
     with proxied(*SAFE_PROXY) as through_proxy:
         for kind, dsn in (PG, POOLED), (MY, through_proxy):
@@ -537,6 +567,7 @@ CASES = (
     each_option_of_the_proxy,
     a_proxy_under_capture,
     durable_commits,
+    a_read_only_server_and_an_asynchronous_target,
     the_daily_purge,
     wide_waits_and_an_old_snapshot,
     each_agent,

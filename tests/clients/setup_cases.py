@@ -1,9 +1,11 @@
 """What a service needs from its environment and its database."""
 
 import json
+from itertools import product
+from pathlib import Path
 from unittest.mock import ANY
 
-from cases import Service, adapter_case, block, case, insert, runs_in, same, sql, unique
+from cases import Service, adapter_case, block, case, insert, outside, runs_in, same, sql, unique
 from escape_cases import in_block, is_refusal, publish
 from queue_cases import process_with, service_with
 from world import LIMIT_S
@@ -88,3 +90,39 @@ def setup_with_functions_below_version_5_is_refused_until_the_install(s: Service
     finally:
         set_version(version)
     same(len(s.world.admin(f"SELECT id FROM items WHERE id LIKE '{p}%'")), len(writes))
+
+
+@adapter_case
+def setup_with_a_mysql_replica_passes_only_statements_outside_blocks(s: Service) -> None:
+    hooks, admin = [hook for hook, db in s.info["hooks"].items() if db == "mysql"], s.world.sql["mysql"]
+    if not hooks:
+        return
+    read = "SELECT count(*) FROM items"
+    admin("SET GLOBAL read_only = ON")
+    try:
+        with service_with(s, "replica", {"MYSQL_PROXY_URL": s.world.urls["mysql"]}) as other:
+            for hook, local in product(hooks, ("auto", "commit")):
+                other.run(sql(hook, local, read, read))
+                other.run(block(sql(hook, local, read)), error=ANY)
+                assert "read on the primary" in other.error["text"], (hook, other.error)
+                other.run(block(outside(sql(hook, local, read))))
+            admin("SET GLOBAL read_only = OFF")  # a promotion leaves the connections open
+            for hook in hooks:
+                item = unique()
+                other.run(outside(sql(hook, "auto", insert(item))), error=ANY)
+                assert "connect through treaty-proxy" in other.error["text"], (hook, other.error)
+                same(s.items(hook, item), set())
+    finally:
+        admin("SET GLOBAL read_only = OFF")
+
+
+@case
+def setup_with_a_token_file_in_utf16_names_the_encoding(s: Service) -> None:
+    path = Path(s.world.service_env()["TREATY_TOKEN_FILE"])
+    token = path.read_text()
+    path.write_text(token, "utf-16")  # as Windows PowerShell saves it
+    try:
+        s.run(block(), error=ANY, retry_ms=1)
+    finally:
+        path.write_text(token)
+    assert "is UTF-16" in s.error["text"], s.error

@@ -19,9 +19,15 @@ import { checkSettings } from './settings.js';
 import { TestSession } from './testing/session.js';
 import { inTestMode, isMock } from './testing/stand-in.js';
 
-type Callback = (error?: (Error & { fatal?: boolean }) | null) => void;
+type Callback = (error?: (Error & { fatal?: boolean; errno?: number }) | null) => void;
 
 const SERVER_STATUS_IN_TRANS = 1;
+const ER_UNKNOWN_SYSTEM_VARIABLE = 1193;
+const ER_SUBQUERY_NO_1_ROW = 1242;
+/** Fails with ER_SUBQUERY_NO_1_ROW unless the server is read-only. A promotion leaves connections open. */
+const REQUIRE_READ_ONLY =
+	"SET @treaty_replica = IF(@@global.innodb_read_only OR CAST(@@global.read_only AS CHAR) NOT IN ('0', 'OFF')," +
+	' 1, (SELECT 1 UNION ALL SELECT 2))';
 const checked = new WeakSet<object>();
 
 interface Command extends EventEmitter {
@@ -129,22 +135,41 @@ function hookConnection(connection: Connection): void {
 		return { refusal, opened };
 	};
 
-	/** Gives the driver the command, after the SET `sql`. */
+	/** Unknown until the first SET has an answer. */
+	let hasProxy: boolean | undefined;
+
+	/**
+	 * Gives the driver the command, after the SET `sql`. A read-only server needs no proxy for a statement outside
+	 * global transactions, and gets a check in place of the SET.
+	 */
 	const submit = (command: Command, sql: string | undefined, refusal: Error | undefined) => {
-		if (sql !== undefined) {
-			// mysql2 pipelines nothing behind a SET. It reports an error, and emits a result, before it sends the next
-			// command; but it passes a result to the callback only afterwards.
+		if (sql === undefined) return addCommand(command);
+		// mysql2 pipelines nothing behind a SET. It reports an error, and emits a result, before it sends the next
+		// command; but it passes a result to the callback only afterwards.
+		const prepend = (text: string, onError: Callback, onSuccess: () => Error | undefined) =>
+			connection.constructor
+				.createQuery({ sql: text, timeout: command.timeout }, undefined, onError, {})
+				.on('result', ({ serverStatus }: { serverStatus: number }) => {
+					inTransaction = Boolean(serverStatus & SERVER_STATUS_IN_TRANS);
+					const mismatch = onSuccess() ?? guard(sql, inTransaction);
+					if (mismatch) cancel(command, mismatch);
+				});
+		const check = hasProxy
+			? undefined
+			: prepend(
+					REQUIRE_READ_ONLY,
+					(error) => error && cancel(command, error.errno === ER_SUBQUERY_NO_1_ROW ? noProxyError() : error),
+					() => refusal ?? replicaRefusal(sql),
+				);
+		const skipCheck = () => check && (check.start = () => null);
+		if (hasProxy !== false) {
 			const onError: Callback = (error) => {
-				if (error) cancel(command, error);
+				if (check && error?.errno === ER_UNKNOWN_SYSTEM_VARIABLE) hasProxy = false;
+				else if (error) (skipCheck(), cancel(command, error));
 			};
-			const set = connection.constructor.createQuery({ sql, timeout: command.timeout }, undefined, onError, {});
-			set.on('result', ({ serverStatus }: { serverStatus: number }) => {
-				inTransaction = Boolean(serverStatus & SERVER_STATUS_IN_TRANS);
-				const mismatch = refusal ?? guard(sql, inTransaction);
-				if (mismatch) cancel(command, mismatch);
-			});
-			addCommand(set);
+			addCommand(prepend(sql, onError, () => ((hasProxy = true), skipCheck(), refusal)));
 		}
+		if (check) addCommand(check);
 		return addCommand(command);
 	};
 
@@ -173,6 +198,19 @@ function hookConnection(connection: Connection): void {
 		waiting = turn;
 		return command;
 	};
+}
+
+function noProxyError(): Error {
+	const message =
+		'this MySQL server is writable, and has no proxy; connect through treaty-proxy, or set read_only if it is a replica';
+	return Object.assign(new Error(message), { code: 'ER_UNKNOWN_SYSTEM_VARIABLE', errno: ER_UNKNOWN_SYSTEM_VARIABLE });
+}
+
+function replicaRefusal(set: string): Error | undefined {
+	const xid = /'(.+)'/.exec(set)?.[1];
+	if (xid === undefined) return undefined;
+	const message = `refused: a statement of ${xid} must wait for undecided rows, which a read-only server cannot do; read on the primary`;
+	return Object.assign(new Error(message), { code: '0A000' });
 }
 
 /** Fails a queued command without sending it, as mysql2 does with an execute whose prepare failed. */

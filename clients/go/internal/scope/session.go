@@ -65,6 +65,7 @@ type Session struct {
 	open      *Work // the local transaction, once it has written
 	aborted   bool  // the server has rolled that transaction back
 	effects   proxiedEffects
+	noProxy   error // MySQL's own answer to the SET
 }
 
 // Before sends the xid of ctx to the proxy. In an open transaction, a context
@@ -96,16 +97,46 @@ func (c *Session) Before(ctx context.Context, verb Verb, inTransaction bool, que
 	}
 	// The SET of a scope without an xid changes while one of its blocks runs.
 	if !inTransaction || set != c.set && (s != c.scope || verb == Write) {
-		if err := send(set); err != nil {
+		if err := c.announce(s, set, send); err != nil {
 			c.Skipped()
 			statement.Finish(err)
-			return fmt.Errorf("treaty: %s failed (the DSN must point to treaty-proxy, or to PostgreSQL with capture): %w", set, err)
+			return err
 		}
 		c.set = set
 	}
 	c.statement.Finish(nil)
 	c.scope, c.verb, c.statement, c.queries = s, verb, statement, queries
 	return nil
+}
+
+const (
+	mysqlUnknownVariable = 1193
+	mysqlSeveralRows     = 1242
+	// requireReadOnly fails with mysqlSeveralRows unless the server is read-only. A promotion leaves connections open.
+	requireReadOnly = "SET @treaty_replica = IF(@@global.innodb_read_only OR CAST(@@global.read_only AS CHAR) NOT IN ('0', 'OFF')," +
+		" 1, (SELECT 1 UNION ALL SELECT 2))"
+)
+
+// announce sends the SET. A read-only MySQL server needs no proxy for statements outside global transactions.
+func (c *Session) announce(s *Scope, set string, send func(string) error) error {
+	if c.noProxy == nil {
+		err := send(set)
+		if err == nil {
+			return nil
+		} else if MySQLNumber(err) != mysqlUnknownVariable {
+			return fmt.Errorf("treaty: %s failed (the DSN must point to treaty-proxy, or to PostgreSQL with capture): %w", set, err)
+		}
+		c.noProxy = err
+	}
+	err := send(requireReadOnly)
+	if MySQLNumber(err) == mysqlSeveralRows {
+		return fmt.Errorf("treaty: this MySQL server is writable, and has no proxy; connect through treaty-proxy,"+
+			" or set read_only if it is a replica: %w", c.noProxy)
+	} else if err == nil && s.XID != "" {
+		return fmt.Errorf("treaty: refused: a statement of %s must wait for undecided rows, which a read-only server"+
+			" cannot do; read on the primary", s.XID)
+	}
+	return err
 }
 
 // continuedBy returns the scope of a statement whose context has next, in a local

@@ -22,6 +22,7 @@ from ._io import AsyncIO, BlockingIO, run
 from ._direct.links import AsyncpgLink, Link, PsycopgLink, blocking_link, query_of
 from ._hook.conflicts import noting_statement
 from ._hook.proxied import ProxiedWrites
+from ._hook.replica import Announcer
 from ._hook.statements import (
     FETCH_METHODS,
     UNTRACKED_METHODS,
@@ -30,7 +31,6 @@ from ._hook.statements import (
     ends_transaction,
     keeping_xid,
     may_write,
-    set_xid_sql,
     text_of,
 )
 from ._hook.unbound import refuse_stray_sql
@@ -103,6 +103,7 @@ class ConnectionLock:
         link = _link(dialect, dbapi) if dialect.name == "postgresql" else None
         self.session = link and BlockingSession(Session(link, _targets.setdefault(dialect, Target())))
         self.proxied = ProxiedWrites()
+        self._announcer = Announcer()
         self.checked_out_at = 0
         self.holds: str | None = None  # what the end of this checkout's local transaction would store or drop
         self._io = _GreenletIO(dbapi) if dialect.is_async else BlockingIO()
@@ -125,7 +126,7 @@ class ConnectionLock:
 
     def set_xid(self, dialect: Dialect) -> None:
         try:
-            run_unprepared(dialect, self.dbapi, set_xid_sql())
+            self._announcer.announce(partial(run_unprepared, dialect, self.dbapi))
         except Exception as error:
             if self.session:
                 self.session.core.note_proxy_error(error)

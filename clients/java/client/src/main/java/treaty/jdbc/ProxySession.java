@@ -12,6 +12,8 @@ import treaty.jdbc.SqlText.Kind;
 /**
  * A checkout of a connection to treaty-proxy. It sends the xid first, and again whenever it changes.
  * It cannot use treaty_xid_once, because one JDBC call may send any number of statements.
+ *
+ * <p>It also serves a read-only MySQL server without a proxy, for statements outside global transactions.
  */
 final class ProxySession extends Session {
     private static final int MYSQL_DEADLOCK = 1213;
@@ -20,6 +22,14 @@ final class ProxySession extends Session {
     /** MySQL gives a violated CHECK the general SQLSTATE. */
     private static final int MYSQL_CHECK_VIOLATED = 3819;
 
+    private static final int MYSQL_UNKNOWN_VARIABLE = 1193;
+    /** Fails with the error below unless the server is read-only. A promotion leaves connections open. */
+    private static final String REQUIRE_READ_ONLY = "SET @treaty_replica = IF(@@global.innodb_read_only"
+            + " OR CAST(@@global.read_only AS CHAR) NOT IN ('0', 'OFF'), 1, (SELECT 1 UNION ALL SELECT 2))";
+    private static final int MYSQL_SEVERAL_ROWS = 1242;
+
+    /** MySQL itself has answered the SET. */
+    private SQLException noProxy;
     /** The last SET that succeeded. */
     private String announced;
     /** On MySQL, a BEGIN statement has opened a transaction. */
@@ -38,11 +48,38 @@ final class ProxySession extends Session {
         String set = "SET treaty_xid = " + (scope.xid() != null ? "'" + scope.xid() + (scope.queues() ? "' /* queue */" : "'")
                 : scope == Scope.UNBOUND ? "'' /* unbound */"
                 : enclosing != null ? "'' /* outside " + enclosing + " */" : "''");
-        if (!set.equals(announced)) {
-            announced = null;
-            send(set);
-            announced = set;
+        if (set.equals(announced)) {
+            return;
         }
+        announced = null;
+        if (noProxy == null) {
+            try {
+                send(set);
+                announced = set;
+                return;
+            } catch (SQLException e) {
+                if (postgres != null || e.getErrorCode() != MYSQL_UNKNOWN_VARIABLE) {
+                    throw e;
+                }
+                noProxy = e;
+            }
+        }
+        try {
+            send(REQUIRE_READ_ONLY);
+        } catch (SQLException e) {
+            throw e.getErrorCode() != MYSQL_SEVERAL_ROWS ? e : new SQLException("this MySQL server is writable, and has no"
+                    + " proxy; connect through treaty-proxy, or set read_only if it is a replica", noProxy.getSQLState(),
+                    MYSQL_UNKNOWN_VARIABLE, noProxy);
+        }
+        if (scope.xid() != null) {
+            throw new SQLException("refused: a statement of " + scope.xid() + " must wait for undecided rows, which a"
+                    + " read-only server cannot do; read on the primary", "0A000");
+        }
+        announced = set;
+    }
+
+    boolean lacksProxy() {
+        return noProxy != null;
     }
 
     @Override

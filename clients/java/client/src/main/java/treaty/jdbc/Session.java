@@ -86,12 +86,14 @@ abstract class Session {
             proxy.announce(hook.context().scope());
             return proxy;
         } catch (SQLException e) {
-            if (e.getSQLState() != null && e.getSQLState().startsWith("08")) { // connection_exception
+            if (proxy.lacksProxy()) {
+                throw e;
+            } else if (e.getSQLState() != null && e.getSQLState().startsWith("08")) { // connection_exception
                 throw new SQLException("the connection failed during SET treaty_xid: " + e.getMessage(),
                         e.getSQLState(), e.getErrorCode(), e);
             } else if (postgres == null || !"42704".equals(e.getSQLState())) { // undefined_object
                 throw new SQLException("SET treaty_xid failed; a hooked DataSource must lead to treaty-proxy, or to"
-                        + " PostgreSQL with capture (treaty.data-sources names the hooked ones): " + e.getMessage(),
+                        + " PostgreSQL with capture: " + e.getMessage(),
                         e.getSQLState(), e.getErrorCode(), e);
             }
             proxy.rollBack();

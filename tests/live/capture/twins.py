@@ -288,7 +288,7 @@ def test_the_usual_cases_run_in_c(w: CaptureWorld) -> None:
         check_equal("a holder", twin.run(Work(["UPDATE account SET n = 3 WHERE id = 2"], next(xids))).error, None)
         twin.session.sql("COMMIT; SELECT pg_stat_force_next_flush()")
         check_equal("a branch", twin.run(Work(statements, next(xids))).error, None)
-        names = "enter", "try_short_path", "record", "keep_lock", "find_fitting", "close_branch"
+        names = "enter", "try_short_path", "try_short_insert", "keep_lock", "find_fitting", "close_branch"
         called = {name: calls(twin.session, name) > 0 for name in names}
         check_equal("the functions that have run", called, dict.fromkeys(names, not is_native))
 

@@ -154,3 +154,49 @@ def reads_leave_no_value_in_the_statistics(s, hook):
     finally:
         admin("ALTER SYSTEM RESET pg_stat_statements.track")
         admin("SELECT pg_reload_conf()")
+
+
+@pooled_case
+def reads_and_writes_pass_their_gates_without_a_probe(s, hook):
+    if NATIVE:  # nothing is compiled
+        return
+    admin, relay = s.world.admin, QueueRelay(s)
+    admin(f"{SCHEMA}; INSERT INTO badge (id, name, n) VALUES (1, '5%', 0), (2, 'other', 0); {AGENTS_ROUND}")
+    steps = [
+        query(hook, "commit", f"{text} /* {hook} */", values)
+        for text, values in (
+            ("SELECT n::text FROM badge WHERE name = ? AND id > ?", [["text", "5%"], ["int", "0"]]),
+            ("UPDATE badge SET n = n + 1 WHERE id = ? AND n >= 0 RETURNING n::text", [["int", "1"]]),
+        )
+    ]
+    calls = "SELECT coalesce(sum(calls), 0) FROM pg_stat_user_functions WHERE funcname ~ '^({})$'"
+
+    def count(names):
+        return int(admin(calls.format(names))[0][0])
+
+    def check_run(results):
+        nonlocal writes
+        same(results[-2:], [str(writes), str(writes + 1)])
+        writes += 1
+        until("phase two", lambda: not admin("SELECT 1 FROM treaty_at.change WHERE rel = 'badge'::regclass"))
+        return True
+
+    writes, reads, gates = 0, count("fields_are_clear|tags_are_clear"), count("open_write")
+    count_calls(admin, "pl")
+    try:
+        until(
+            "both texts have their gates",
+            lambda: (
+                check_run(s.run(block(*steps)))
+                and count("fields_are_clear|tags_are_clear") > reads
+                and count("open_write") > gates
+            ),
+        )
+    finally:
+        count_calls(admin, "none")
+    for step, result in zip(steps, (writes, writes + 1), strict=True):
+        same(beside_holder(s, relay, "UPDATE badge SET n = -9 WHERE id = 1", step), (str(result), True))
+    admin("DROP VIEW shown; ALTER TABLE badge ALTER id TYPE bigint")
+    writes += 1
+    for _ in range(3):  # each write runs once, although its gate is stale
+        check_run(s.run(block(*steps, attempts=3)))

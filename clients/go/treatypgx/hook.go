@@ -110,6 +110,9 @@ func (hook) TraceCopyFromEnd(ctx context.Context, _ *pgx.Conn, data pgx.TraceCop
 
 // TracePrepareStart notes the SQL of a name, which later calls show in its place.
 func (h hook) TracePrepareStart(ctx context.Context, c *pgx.Conn, data pgx.TracePrepareStartData) context.Context {
+	if w := h.connection(c).wire; w != nil {
+		w.forgetTwin(data.Name)
+	}
 	if data.Name != "" && data.Name != data.SQL && !strings.HasPrefix(data.Name, "stmtcache_") {
 		return context.WithValue(ctx, prepareKey{}, data)
 	}

@@ -44,6 +44,9 @@ type wire struct {
 	rest   int          // bytes of a message that pgx reads next, straight from in
 	status scope.Status // of the last ReadyForQuery that the wire has examined
 	err    error        // the connection is unusable
+
+	twins         map[string]twin // by the names of pgx's statements
+	hadGateNotice bool
 }
 
 // watch is the progress of a watched statement.
@@ -51,7 +54,8 @@ type watch struct {
 	statement *scope.Statement
 	copies    bool // pgx writes and reads at the same time, so nothing is held or recorded
 	response
-	request []byte // up to one byte more than the limit
+	request   []byte // up to one byte more than the limit
+	described string // the statement whose description the server sends first
 }
 
 // limit returns the size of the largest request that the wire repeats. The server reads a write by key
@@ -69,6 +73,7 @@ type response struct {
 	streaming bool // pgx has had a part of it
 	completed bool // a statement has run
 	changed   bool
+	isGated   bool // the request has had the statement's gate
 	unchecked bool // held has rows whose holders the statement has not waited for
 	err       error
 }
@@ -78,7 +83,7 @@ var wires sync.Map
 
 func withWire(build pgconn.BuildFrontendFunc) pgconn.BuildFrontendFunc {
 	return func(r io.Reader, socket io.Writer) *pgproto3.Frontend {
-		w := &wire{in: bufio.NewReaderSize(r, 8<<10), socket: socket}
+		w := &wire{in: bufio.NewReaderSize(r, 8<<10), socket: socket, twins: map[string]twin{}}
 		frontend := build(w, w)
 		key := weak.Make(frontend)
 		wires.Store(key, w)
@@ -108,6 +113,14 @@ func (w *wire) Write(p []byte) (int, error) {
 	}
 	if s := w.watch.Load(); s != nil && !s.copies {
 		s.request = append(s.request, p[:min(len(p), max(0, s.limit()+1-len(s.request)))]...)
+		if s.statement.Gate != "" {
+			w.hadGateNotice = false
+			gated, err := w.withGate(s, p)
+			if err == nil {
+				_, err = w.socket.Write(gated)
+			}
+			return len(p), err
+		}
 	}
 	return w.socket.Write(p)
 }
@@ -124,7 +137,7 @@ func (w *wire) Read(p []byte) (int, error) {
 			}
 		} else if _, size, err := w.peek(); err != nil {
 			return 0, err // after a timeout, pgx may read on
-		} else {
+		} else if w.watch.Load() == nil { // pgx's background reader may have waited since an earlier call
 			w.rest = size
 		}
 	}
@@ -159,7 +172,10 @@ func (w *wire) receive() (kind byte, message []byte, err error) {
 	if _, err = io.ReadFull(w.in, message); err != nil {
 		return 0, nil, err
 	}
-	if kind == 'N' || kind == 'A' || kind == 'S' { // a notice, a notification or a parameter
+	if kind == 'N' && isGateNotice(message) {
+		w.hadGateNotice = true
+		return 0, nil, nil
+	} else if kind == 'N' || kind == 'A' || kind == 'S' { // a notice, a notification or a parameter
 		w.ready.Write(message)
 		return 0, nil, nil
 	} else if kind == 'Z' && size > headerSize {
@@ -183,6 +199,9 @@ func (w *wire) examine(s *watch) error {
 	kind, size, err := w.peek()
 	if err != nil {
 		return err
+	} else if s.described != "" {
+		w.prepareTwin(s)
+		return nil
 	}
 	if s.copies || kind == 'G' || len(s.held)+size > scope.ReadAheadMax && !s.statement.Waits { // after CopyInResponse the server waits
 		w.release(s)
@@ -226,6 +245,10 @@ func (w *wire) examine(s *watch) error {
 func (w *wire) finish(s *watch) {
 	if !w.watch.CompareAndSwap(s, nil) {
 		w.err = errors.New("treaty: the statement was abandoned")
+		return
+	}
+	if s.statement.Gate != "" && !s.isGated && s.err == nil {
+		w.err = errors.New("treaty: this release of pgx sends a request that the hook does not know")
 		return
 	}
 	state := scope.SQLState(s.err) // Finish rewrites the cancel of a deadlock's victim
@@ -292,7 +315,7 @@ func (w *wire) exchange(messages ...pgproto3.FrontendMessage) (r reply, err erro
 			return reply{}, err
 		}
 	}
-	if w.err == nil {
+	if w.err == nil && len(request) > 0 {
 		_, w.err = w.socket.Write(request)
 	}
 	for w.err == nil {

@@ -44,11 +44,18 @@ func runDirect[R any](ctx context.Context, c *conn, query string, args []driver.
 	st, err := c.direct.Start(ctx, own, query)
 	for again := err == nil; again; {
 		changed := true
-		if result, err = run(handled(ctx)); err == nil {
+		if st.Gate == "" {
+			result, err = run(handled(ctx))
+		} else if returned, ok := any(&result).(*driver.Rows); ok {
+			*returned, err = c.query(handled(ctx), st.Gate, args)
+		} else {
+			*any(&result).(*driver.Result), err = c.exec(handled(ctx), st.Gate, args)
+		}
+		if err == nil {
 			switch r := any(&result).(type) {
 			case *driver.Result:
 				count, unknown := (*r).RowsAffected()
-				changed = count != 0 || unknown != nil
+				changed = count != 0 || unknown != nil && (st.Gate == "" || st.Writes)
 			case *driver.Rows:
 				if st.Watched {
 					ahead := &rows{inner: *r, conn: own, statement: st}
@@ -57,7 +64,7 @@ func runDirect[R any](ctx context.Context, c *conn, query string, args []driver.
 						c.noteResult(st.Scope(), issued, &result, nil)
 						return result, nil // the rows finish the statement
 					}
-					changed = !st.ByKey || len(ahead.ahead) > 0
+					changed = !st.ByKey && (st.Gate == "" || st.Writes) || len(ahead.ahead) > 0
 				}
 			}
 		}

@@ -47,8 +47,11 @@ export interface Call {
 	/**
 	 * Sends it, and returns its last command tag, or undefined if the application has withdrawn it.
 	 * With `wait`, it holds all rows back, except those after which it has run that statement itself.
+	 * `gate` takes the place of its text, if `bound()` says that it can drop rows.
 	 */
-	send(wait?: Wait): Promise<string | undefined>;
+	send(wait?: Wait, gate?: string): Promise<string | undefined>;
+	/** The driver shows notices, and the last gate has sent none. */
+	readonly isGateQuiet?: boolean;
 	/** Sends `prefix` and its text `sql` with its parameters, unseen by the application, and returns the first value as text. */
 	explain(prefix: string, sql: string): Promise<string | null>;
 	/** Its text `sql` with its parameters, unless the driver does not show them. */
@@ -535,7 +538,8 @@ export class DirectSession {
 		isExplicit = false,
 	): Promise<{ tag: string | undefined; wait?: Wait | undefined }> {
 		const { xid, sql = '', text } = issued;
-		const send = (wait?: Wait) => this.#awaitingCauses(issued, () => call.send(wait), { sql, call });
+		const send = (wait?: Wait, gate?: string) =>
+			this.#awaitingCauses(issued, () => call.send(wait, gate), { sql, call });
 		if (this.#hooked) {
 			const holds = lock !== Lock.NONE || undefined; // the server may wait for a locked row after it has sent it
 			return { tag: await send(holds), wait: holds };
@@ -544,6 +548,14 @@ export class DirectSession {
 		// Capture finds the rows to keep locked by the plan, so under an xid a locking statement probes even if reads do not wait.
 		const scans = this.#probes || (lockWait && xid !== undefined) ? scansOf(sql) : 'none';
 		const compiled = scans === 'plan' && !call.leaksRows ? await this.#compiledProbe(sql, call) : undefined;
+		if (compiled?.gate && !lockWait) {
+			const tag = await send(`SELECT ${AFTER_READ}`, compiled.gate); // holds the rows back
+			if (tag === undefined) return { tag };
+			if (await compiled.hasPassed(/ [1-9]\d*$/.test(tag))) {
+				await call.releaseRows?.();
+				return { tag };
+			}
+		}
 		let readWait: string | undefined;
 		if (compiled?.canFollow && !lockWait) {
 			const tag = await send(`SELECT ${AFTER_READ}`); // holds the rows back
@@ -654,6 +666,16 @@ export class DirectSession {
 		if (texts === undefined) return undefined;
 		return {
 			canFollow: probe.plain && bound.canDropRows,
+			gate: bound.canDropRows && entry.triesGate() ? probe.gate : undefined,
+			/** Follows the gated text. After false, that has had no effect. */
+			hasPassed: async (hasRows: boolean) => {
+				if (hasRows && (probe.plain || (probe.byKey && call.isGateQuiet))) return entry.noteGate('clear');
+				return entry.noteGate(
+					await (probe.plain
+						? this.wire.query("SELECT CASE WHEN treaty_at.was_shut() THEN 'shut' ELSE 'clear' END")
+						: this.wire.query('SELECT treaty_at.after_gate($1, $2)', [probe.json, texts])),
+				);
+			},
 			isClear: async (step: 'before_text' | 'after_text') =>
 				entry.note(await this.wire.query(`SELECT treaty_at.${step}($1, $2)`, [probe.json, texts])),
 		};

@@ -1,4 +1,5 @@
 // Adapts a Client of node-pg and its queries to the state machine of direct.ts.
+import { hash } from 'node:crypto';
 import type { EventEmitter } from 'node:events';
 import { Readable, Stream, Writable } from 'node:stream';
 import type { Call, Wait, Wire } from './direct.js';
@@ -50,6 +51,7 @@ const STATUSES: Record<string, Wire['status']> = { T: 'open', E: 'failed' };
 /** The application's type parsers must not touch the hook's values. */
 const AS_TEXT = { getTypeParser: () => String };
 const BYTEA = 17;
+const GATE_NOTICE = '01T01';
 
 export class PgWire implements Wire {
 	/** The timeout of the application's statement, which also limits each of the hook's. */
@@ -145,6 +147,7 @@ export class PgWire implements Wire {
 /** Runs one query, and withholds its end from the application by intercepting the methods that node-pg calls. */
 export class PgCall implements Call {
 	detached = false;
+	isGateQuiet = false;
 	readonly #cursor: Submittable | undefined;
 	readonly #restores: (() => void)[] = [];
 	/** The withheld calls that tell the application of a success, in order. */
@@ -215,7 +218,7 @@ export class PgCall implements Call {
 		return this.query instanceof Stream && /\bCOPY\b/i.test(this.query.text ?? '');
 	}
 
-	async send(wait?: Wait): Promise<string | undefined> {
+	async send(wait?: Wait, gate?: string): Promise<string | undefined> {
 		const { query, wire } = this;
 		if (this.isAbandoned()) return undefined;
 		if (this.#sent) forgetResult(query);
@@ -227,6 +230,7 @@ export class PgCall implements Call {
 		// node-pg reports a timeout to the callback directly, and then again to handleError().
 		const { callback } = query;
 		query.callback &&= () => undefined;
+		const removeGate = gate === undefined ? undefined : this.#putGate(gate);
 		try {
 			return await new Promise<string>((resolve, reject) => {
 				this.#attempt = { resolve, reject, tag: '' };
@@ -239,7 +243,22 @@ export class PgCall implements Call {
 		} finally {
 			query.callback?.(); // stops the timer
 			query.callback = callback;
+			removeGate?.();
 		}
+	}
+
+	/** Gives the query the gate's text until the result is called. A prepared query's gate is prepared too. */
+	#putGate(gate: string): () => void {
+		const { query, wire } = this;
+		const { text, name } = query;
+		const note = ({ code }: { code?: string }) => (this.isGateQuiet &&= code !== GATE_NOTICE);
+		Object.assign(query, { text: gate, name: name && `treaty_gate_${hash('sha1', name + gate)}` });
+		this.isGateQuiet = true;
+		wire.client.on('notice', note);
+		return () => {
+			wire.client.off('notice', note);
+			Object.assign(query, { text, name });
+		};
 	}
 
 	deliver(error?: Error): void {

@@ -386,12 +386,21 @@ export class PostgresCall implements Call {
 	}
 
 	/** No statement can run between a cursor's pages, so with `wait` it is read to its end. */
-	async send(wait?: Wait): Promise<string> {
+	async send(wait?: Wait, gate?: string): Promise<string> {
 		const { query, wire, text } = this;
 		if (query.cancelled) throw cancelled();
 		// The driver repeats a prepared statement whose plan is stale. That would lack its SET, or find its transaction failed.
 		const attempt = wire.create({ ...query.options, ...(this.isUnprepared && { prepare: false }) });
 		for (const name of COPIED) if (name in query) Reflect.set(attempt, name, Reflect.get(query, name));
+		if (gate !== undefined) {
+			const built = builtOf(query, this.pool)!;
+			const args = built.values.map((value, i) => this.pool.typed(value, built.oids[i] ?? 0));
+			Object.assign(
+				attempt,
+				{ strings: [gate], args, tagged: false },
+				'built' in query && { built: { ...built, text: gate } },
+			);
+		}
 		const held: Held = (this.#held = { rows: [], pages: [] });
 		let lastPage: Promise<unknown> | undefined;
 		if (query.forEachFn)

@@ -42,6 +42,8 @@ type Binding struct {
 type compiledProbe struct {
 	Types []uint32
 	Plain bool
+	Gate  string
+	ByKey bool `json:"by_key"`
 
 	source       string
 	values       string // an SQL array of $2, $3…
@@ -53,6 +55,7 @@ type boundProbe struct {
 	*compiledProbe
 	arguments []any
 	follows   bool // after_text() is the only probe
+	gates     bool // the hook can send the gate, and then the application's text
 }
 
 // bindProbe returns nil if the statement takes the four steps.
@@ -89,7 +92,10 @@ func (st *Statement) bindProbe(conn Explainer) (*boundProbe, error) {
 		}
 		arguments = append(arguments, argument)
 	}
-	return &boundProbe{probe, arguments, probe.Plain && binding.Rereads && size <= rereadBytesMax}, nil
+	rereads := binding.Rereads && size <= rereadBytesMax
+	// The gate repeats parameters, and needs each to have its type.
+	gates := rereads && probe.Gate != "" && !(binding.Inlines && len(binding.Values) > 0)
+	return &boundProbe{probe, arguments, rereads && probe.Plain, gates}, nil
 }
 
 // parseProbe returns nil for NULL.

@@ -214,6 +214,9 @@ type Statement struct {
 	// ByKey is true if Finish needs to know whether the statement has changed a row, and repeats it if not.
 	// It implies Watched.
 	ByKey bool
+	// Gate, unless it is empty, is the text that the hook must send in place of the application's, with the same parameters.
+	// Finish then needs to know whether a read has returned a row. It implies Waits.
+	Gate string
 
 	guarded         bool // it has no xid, and waits all the same
 	marks           bool // its wrapper lets a strict role write without an xid
@@ -427,11 +430,13 @@ func (st *Statement) planWait() {
 	}
 }
 
-func (st *Statement) waitForHolders(conn Conn, repeatable bool) (again bool, err error) {
+func (st *Statement) waitForHolders(conn Conn, changed, repeatable bool) (again bool, err error) {
 	if st.awaitsLocks {
 		err = conn.Exec(st.ctx, fmt.Sprintf("SELECT treaty_at.wait_for_locked_rows(%t)", st.Lock == KeyShare))
 	}
-	if err == nil && st.compiled != nil && st.compiled.follows {
+	if err == nil && st.Gate != "" {
+		again, err = st.checkGate(conn, changed)
+	} else if err == nil && st.compiled != nil && st.compiled.follows {
 		again, err = st.checkPlainRead(conn, repeatable)
 	} else if err == nil && st.probesAgain && repeatable && st.canReread() {
 		again, err = st.checkOrReread(conn)
@@ -536,7 +541,7 @@ func (st *Statement) countInFlight() (err error) {
 func (st *Statement) wrap(conn Conn) error {
 	d := st.direct
 	st.Wrapped, st.Watched, d.status = true, true, Open
-	st.Waits, st.awaitsLocks, st.probesAgain = false, false, false // a repeat may have the hook
+	st.Waits, st.awaitsLocks, st.probesAgain, st.Gate = false, false, false, "" // a repeat may have the hook
 	d.local.adopt(st.ctx, st.scope)
 	begin := "BEGIN"
 	if st.marks {
@@ -674,7 +679,7 @@ func (st *Statement) Finish(conn Conn, changed, repeatable bool, err error) (aga
 	} else if err != nil && st.Watched {
 		err = d.awaitCauses(st.ctx, conn, st, st.sent, err)
 	} else if err == nil && st.Waits {
-		if again, err = st.waitForHolders(conn, repeatable); again {
+		if again, err = st.waitForHolders(conn, changed, repeatable); again {
 			st.sent = time.Now()
 			return true, nil
 		}

@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"regexp"
 	"strings"
+	"time"
 )
 
 // This file makes a statement wait for the undecided changes that fit its conditions, if its
@@ -95,7 +96,15 @@ func (st *Statement) probe(conn Conn) (err error) {
 		return err
 	} else if st.compiled == nil {
 		return st.probePlans(conn)
+	} else if !st.compiled.gates || !st.direct.target.compiled.triesGate(st.key, time.Now()) {
+		return st.probeCompiled(conn)
 	}
+	st.Watched, st.Waits, st.Gate = true, true, st.compiled.Gate
+	return nil
+}
+
+// probeCompiled is probe for a statement with a compiled probe, and no gate.
+func (st *Statement) probeCompiled(conn Conn) error {
 	if !st.compiled.follows {
 		if isClear, err := st.isClear(conn, "before_text"); err != nil {
 			return err

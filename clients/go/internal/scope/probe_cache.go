@@ -29,6 +29,8 @@ type probeEntry struct {
 	uses, found int
 	probe       *compiledProbe
 	compileAt   time.Time
+	shut        int       // gates in a row
+	gateAt      time.Time // the end of the gate's pause
 	byKey       bool      // the last answer of is_by_key()
 	askAt       time.Time // zero until outside code has used the text
 }
@@ -94,6 +96,26 @@ func (c *probeCache) store(key probeKey, probe *compiledProbe, now time.Time) {
 	c.update(key, func(e *probeEntry) {
 		if e.probe, e.found = probe, 0; probe != nil {
 			e.compileAt = now.Add(probeLifetime)
+		}
+	})
+}
+
+// triesGate is false while the text's gate is paused, because a shut gate only costs time.
+func (c *probeCache) triesGate(key probeKey, now time.Time) (tries bool) {
+	c.update(key, func(e *probeEntry) { tries = !now.Before(e.gateAt) })
+	return tries
+}
+
+// noteGate records a result of after_gate(), or its equivalent for a read.
+func (c *probeCache) noteGate(key probeKey, answer string, now time.Time) {
+	if answer != "shut" {
+		c.noteAnswer(key, answer, now)
+	}
+	c.update(key, func(e *probeEntry) {
+		if e.shut++; answer != "shut" {
+			e.shut = 0
+		} else if e.shut >= foundMax {
+			e.shut, e.gateAt = 0, now.Add(probePause)
 		}
 	})
 }

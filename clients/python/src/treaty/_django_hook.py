@@ -16,7 +16,7 @@ from django.db.backends.signals import connection_created
 
 from ._context import WRITE, Binding, current_binding, outside
 from ._coordinator import in_test_mode
-from ._direct.session import METHOD_TEXTS, BlockingSession, Session, iterate, target_of
+from ._direct.session import METHOD_TEXTS, BlockingSession, Session, gated_by, iterate, target_of
 from ._errors import conflict_row, sqlstate
 from ._io import BlockingIO, run
 from ._direct.links import Query, blocking_link, query_of
@@ -24,6 +24,7 @@ from ._hook import django_on_commit
 from ._hook.conflicts import noting_statement
 from ._hook.private import require_call
 from ._hook.proxied import ProxiedWrites
+from ._hook.replica import Announcer
 from ._hook.statements import (
     FETCH_METHODS,
     LOST_WRITES,
@@ -33,7 +34,6 @@ from ._hook.statements import (
     ends_transaction,
     keeping_xid,
     may_write,
-    set_xid_sql,
     text_of,
 )
 from ._hook.test_mode import watch_own_write
@@ -68,6 +68,15 @@ def _local(connection: Any) -> _Local | None:
 def _proxied(connection: Any) -> ProxiedWrites:
     writes: ProxiedWrites = vars(connection).setdefault("treaty_proxied", ProxiedWrites())
     return writes
+
+
+def _announcer(connection: Any) -> Announcer:
+    """That of the current driver connection."""
+    driver, announcer = getattr(connection, "treaty_announcer", (None, None))
+    if not isinstance(announcer, Announcer) or driver is not connection.connection:
+        announcer = Announcer()
+        connection.treaty_announcer = connection.connection, announcer
+    return announcer
 
 
 def _session(connection: Any) -> BlockingSession | None:
@@ -156,7 +165,8 @@ def _execute_hooked(execute: Callable[..., Any], sql: Any, params: Any, many: bo
     if session := _direct(connection, text):
         connection.validate_no_broken_transaction()
         cursor = context["cursor"].cursor
-        query = Query(cursor, sql, params if many else [params])
+        gated = None if many else gated_by(lambda *call: execute(*call, False, context))
+        query = Query(cursor, sql, params if many else [params], gated=gated)
         repeatable = (not many or isinstance(params, Sequence)) and not getattr(cursor, "name", None)
         return _run_direct(
             connection,
@@ -189,7 +199,7 @@ def _execute_proxied(execute: Callable[..., Any], sql: Any, params: Any, many: b
             local = _Local(binding, connection)
         try:
             with connection.wrap_database_errors, closing(connection.connection.cursor()) as cursor:
-                cursor.execute(set_xid_sql())
+                _announcer(connection).announce(cursor.execute)
             result = execute(sql, params, many, context)
         except DatabaseError as error:
             if "treaty_xid_once" in str(error) and (session := _session(connection)):

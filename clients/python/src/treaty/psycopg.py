@@ -31,7 +31,7 @@ from ._coordinator import check_environment, in_test_mode
 from ._direct.session import Session, Stream, target_of
 from ._errors import Error
 from ._io import AsyncIO, run
-from ._direct.links import PipelinedRead, PsycopgLink, Status, decode, query_of
+from ._direct.links import Gated, PipelinedRead, PsycopgLink, Status, decode, query_of
 from ._direct import pipeline
 from ._direct.rows import replay_copy
 from ._direct.sql import NO_CONTROL, Kind, classify
@@ -203,6 +203,9 @@ class _Hook(psycopg.BaseConnection[Any]):
                     )
                     if query and fits_pipeline:
                         query = query._replace(pipelined=PipelinedRead(partial(self._send_probed, cursor, start)))
+                    if query and method == "_execute_gen" and not self._pipeline:
+                        gated = Gated(lambda text, values: self._send(start(query=text, params=values)))
+                        query = query._replace(gated=gated)
                     result: T = await session.execute(
                         sql,
                         lambda: self._send(start()),

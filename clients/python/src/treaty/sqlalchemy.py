@@ -15,6 +15,7 @@ from ._calls.deadline import sever_connection
 from ._context import WRITE, current_binding, current_xid
 from ._coordinator import check_environment, in_test_mode
 from ._direct.links import query_of
+from ._direct.session import gated_by
 from ._direct.session import iterate
 from ._errors import Error
 from ._hook.conflicts import note_failure, noting_statement
@@ -151,6 +152,8 @@ def _run_statement(method: str, cursor: Any, statement: str, *rest: Any) -> bool
             from ._direct.pipeline import read_on
 
             query = query._replace(pipelined=read_on(cursor, send))
+        if query and method == "do_execute" and not later:
+            query = query._replace(gated=gated_by(lambda *call: dialect.do_execute(cursor, *call, context)))
         with noting, lock.statement():
             session.execute(
                 statement, send, repeatable=not context._is_server_side, declares=context._is_server_side, query=query

@@ -13,6 +13,10 @@ export interface CompiledProbe {
 	types: number[];
 	/** after_text() alone will do. */
 	plain: boolean;
+	/** The text that takes the place of the statement and its probes. */
+	gate: string | undefined;
+	/** It writes at most one row, whose lock guards it. */
+	byKey: boolean;
 }
 
 /** The state of one text with its declared types. */
@@ -20,6 +24,8 @@ export class ProbeEntry {
 	#uses = 0;
 	#findsInRow = 0;
 	#compileAtMs = 0;
+	#shutInRow = 0;
+	#gateAtMs = 0;
 	#probe: CompiledProbe | undefined;
 	#isByKey = false;
 	#askAtMs: number | undefined;
@@ -40,9 +46,26 @@ export class ProbeEntry {
 		this.#compileAtMs = nowMs + PAUSE_MS; // other connections do not compile meanwhile
 		const json = await compile();
 		if (json === null) return (this.#probe = undefined);
-		const { types, plain } = JSON.parse(json) as CompiledProbe;
+		const { types, plain, gate, by_key } = JSON.parse(json) as CompiledProbe & { by_key?: boolean };
 		this.#compileAtMs = nowMs + LIFE_MS;
-		return (this.#probe = { json, types, plain });
+		return (this.#probe = { json, types, plain, gate: gate ?? undefined, byKey: by_key === true });
+	}
+
+	/** A gate that is often shut only costs time, so it pauses. */
+	triesGate(nowMs = performance.now()): boolean {
+		return nowMs >= this.#gateAtMs;
+	}
+
+	/** Records the answer of after_gate(), or its equivalent for a read, and returns whether the result stands. */
+	noteGate(answer: string | null, nowMs = performance.now()): boolean {
+		if (answer !== 'shut') {
+			this.#shutInRow = 0;
+			this.note(answer, nowMs);
+		} else if (++this.#shutInRow >= FINDS_MAX) {
+			this.#shutInRow = 0;
+			this.#gateAtMs = nowMs + PAUSE_MS;
+		}
+		return answer !== 'shut';
 	}
 
 	/** Records the answer of before_text() or after_text(), and returns whether it is `clear`. */

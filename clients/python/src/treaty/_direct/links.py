@@ -5,8 +5,8 @@ All of it but a read's probe uses the simple query protocol, so it leaves no pre
 
 import json
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Coroutine, Generator, Mapping, Sequence
-from contextlib import closing, suppress
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from enum import Enum, auto
 from importlib import import_module
@@ -16,7 +16,18 @@ from .._errors import sqlstate
 from .._io import AsyncIO, BlockingIO
 from .._hook.private import require
 from .sql import Kind
-from .values import LITERAL, SIZE_MAX, TEXT, Bound, Doubt, array_text, bind_literals, inferred_text, wire_text
+from .values import (
+    LITERAL,
+    SIZE_MAX,
+    TEXT,
+    Bound,
+    Doubt,
+    array_text,
+    bind_literals,
+    inferred_text,
+    wire_text,
+    with_marks,
+)
 
 
 class Status(Enum):
@@ -44,6 +55,14 @@ class PipelinedRead:
     is_clear: bool = False  # the cursor has the statement's rows, and the application may see them
 
 
+@dataclass
+class Gated:
+    """Lets a text with a gate take the statement's place."""
+
+    send: Callable[[str, Any], Awaitable[Any]]  # runs it with these values, on the application's cursor
+    result: tuple[Any] | None = None  # of `send`, once the application may see it
+
+
 def _call_sql(function: str, arguments: str, types: Sequence[int]) -> str:
     declared = f", '{{{','.join(map(str, types))}}}'" if types else ""
     return f"SELECT treaty_at.{function}({arguments}{declared})::pg_catalog.text"
@@ -56,6 +75,7 @@ class Query(NamedTuple):
     text: Any
     rows: Any  # the parameters of each execution
     pipelined: PipelinedRead | None = None
+    gated: Gated | None = None
 
 
 def query_of(cursor: Any, method: str, args: Sequence[Any], keywords: Mapping[str, Any]) -> Query | None:
@@ -139,6 +159,11 @@ class Link(ABC):
         self, function: str, text: str, array: str, element_type: str, types: Sequence[int] = ()
     ) -> str | None:
         """Calls a function of capture with a text and an array, which are bound if the driver can, and any `types`."""
+
+    @contextmanager
+    def notices(self) -> Iterator[list[str | None] | None]:
+        """Collects the SQLSTATEs of the server's notices. None if the driver does not tell them."""
+        yield None
 
     async def rollback(self) -> None:
         await self.command("ROLLBACK")
@@ -276,7 +301,13 @@ class PsycopgLink(Link):
         bound = cursor._query_cls(transformer)
         bound.convert(sql, values)
         texts = list(map(wire_text, bound.params or (), bound.types, bound.formats or (), strict=True))
-        return Bound(bound.query.decode(), bound.types, lambda _: texts)
+
+        def with_gate(gate: str, _: Sequence[int]) -> tuple[str, Any] | None:
+            is_raw = values is None or cursor._query_cls is not psycopg.Cursor._query_cls
+            text = gate if is_raw else with_marks(gate, sql)
+            return (text, values) if text else None
+
+        return Bound(bound.query.decode(), bound.types, lambda _: texts, with_gate)
 
     async def call(
         self, function: str, text: str, array: str, element_type: str, types: Sequence[int] = ()
@@ -284,6 +315,19 @@ class PsycopgLink(Link):
         sql = _call_sql(function, _ARGUMENTS.format(element_type), types).encode()
         values = [text.encode(self._connection.info.encoding), array.encode()]
         return decode(self._connection, await self._wait(self._exchange(self._pgconn.send_query_params, sql, values)))
+
+    @contextmanager
+    def notices(self) -> Iterator[list[str | None] | None]:
+        states: list[str | None] = []
+
+        def note(notice: Any) -> None:
+            states.append(notice.sqlstate)
+
+        self._connection.add_notice_handler(note)
+        try:
+            yield states
+        finally:
+            self._connection.remove_notice_handler(note)
 
     async def flush(self) -> None:
         if self._connection._pipeline and not self._connection.closed:
@@ -484,7 +528,7 @@ class AsyncpgLink(Link):
 
         if self._has_custom_codec(TEXT):  # it would also get the arguments of call()
             raise Doubt
-        return Bound(_sql_of(query, None), (), texts)
+        return Bound(_sql_of(query, None), (), texts, lambda gate, _: (gate, values))
 
     async def call(
         self, function: str, text: str, array: str, element_type: str, types: Sequence[int] = ()

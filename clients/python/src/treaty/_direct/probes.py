@@ -16,6 +16,7 @@ ENTRIES_MAX = 1000
 USES_MIN = 3
 FINDS_MAX = 3
 REUSE_TIME, REST_TIME = 60.0, 5.0
+_GATE_NOTICE = "01T01"
 _UTF8 = re.compile("'?utf[-_]?8'?", re.IGNORECASE)  # PgBouncer reports the client's own spelling
 
 
@@ -28,6 +29,8 @@ class _Entry:
     probe: tuple[str, dict[str, Any]] | None = None  # the result of compile_text(), also parsed
     expires_at: float = 0.0
     rests_until: float = 0.0
+    shut: int = 0  # gates in a row
+    gate_rests_until: float = 0.0
 
 
 @lru_cache(ENTRIES_MAX)
@@ -75,16 +78,49 @@ async def before_statement(link: Link, query: Query, values: Any) -> bool:
     return await link.before_read(query, values, hides=True) if is_due is None else is_due == "true"
 
 
+_Surround = Callable[[], AbstractAsyncContextManager[None]]
+
+
+async def _pass_gate(
+    link: Link,
+    query: Query,
+    probe: tuple[str, dict[str, Any]],
+    gate: tuple[str, Any],
+    texts: str,
+    awaiting_causes: _Surround,
+    withholding: _Surround,
+) -> str | None:
+    """Runs the gated text, and returns the verdict of after_gate(), or its equivalent for a read."""
+    assert query.gated
+    verdict: str | None = "clear"
+    with link.notices() as notices:
+        async with awaiting_causes():
+            result = await query.gated.send(*gate)
+            await link.flush()
+    has_rows = query.cursor.rowcount > 0
+    if probe[1]["plain"]:
+        if not has_rows:
+            async with withholding():
+                verdict = "shut" if await link.test("treaty_at.was_shut()") else "clear"
+    elif not (has_rows and probe[1]["by_key"] and notices is not None and _GATE_NOTICE not in notices):
+        async with withholding():
+            verdict = await link.call("after_gate", probe[0], texts, "text")
+    query.gated.result = None if verdict == "shut" else (result,)
+    return verdict
+
+
 async def is_clear(
     link: Link,
     target: Hashable,
     query: Query,
     values: Any,
-    awaiting_causes: Callable[[], AbstractAsyncContextManager[None]],
+    awaiting_causes: _Surround,
+    withholding: _Surround,
 ) -> bool:
     """True if a compiled probe has taken the place of EXPLAIN and before_read().
 
-    It may run a pipelined read, whose error waits in `awaiting_causes`.
+    It may run the statement with its gate, or as a pipelined read. That error waits in `awaiting_causes`,
+    and a check of the result runs in `withholding`.
     """
     bound = _bind(link, query, values)
     if not bound or len(bound.text.encode()) > SIZE_MAX:
@@ -106,6 +142,17 @@ async def is_clear(
     texts = _texts_of(bound, probe[1]["types"])
     if not texts or len(texts.encode()) > SIZE_MAX:
         return False
+    gate = query.gated and now >= entry.gate_rests_until and probe[1].get("gate")
+    if gate and (gate := bound.with_gate(gate, probe[1]["types"])):
+        verdict = await _pass_gate(link, query, probe, gate, texts, awaiting_causes, withholding)
+        entry.shut = entry.shut + 1 if verdict == "shut" else 0
+        if verdict == "stale":
+            entry.probe, entry.rests_until = None, now + REST_TIME
+        if verdict != "shut":
+            entry.finds = 0
+            return True
+        if entry.shut >= FINDS_MAX:  # a shut gate only costs time
+            entry.shut, entry.gate_rests_until = 0, now + REST_TIME
     if query.pipelined and probe[1]["plain"]:
         async with awaiting_causes():
             verdict = await query.pipelined.send(probe[0], texts)

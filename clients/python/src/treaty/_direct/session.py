@@ -32,7 +32,7 @@ from .._context import WRITE, Binding, current_binding
 from .._errors import Conflict, Error, can_repeat, conflict_row, row_token, sqlstate
 from .._io import BlockingContext, run
 from .failures import Savepoints, fields_of, replaces
-from .links import Link, Query, Status
+from .links import Gated, Link, Query, Status
 from .outside import WritingRoutines, entry_sql, is_behind_barrier, is_by_key, must_wait, needs_extension, own_xid_sql
 from .probes import before_statement, is_clear
 from .rows import discard_rows, is_server_side, replay_copy, spool_copy
@@ -349,6 +349,8 @@ class Session:
             return await send()
         if declares:
             text = text._replace(cursor_lock=text.lock)
+        if query and (declares or not repeatable):
+            query = query._replace(gated=None)
         if text.scans and query and isinstance(query.rows, Sequence) and len(query.rows) > 1 and _SETS.search(sql):
             text = text._replace(scans=Scans.TABLES)
         rereads = REREADS_MAX if repeatable and not declares and self._can_reread(sql, text, query) else 0
@@ -364,7 +366,11 @@ class Session:
                         return cast(T, None)
                     if read := query.pipelined if query else None:
                         read.is_clear = False
+                    if gated := query.gated if query else None:
+                        gated.result = None
                     async with self._step(binding, text, discard, query, sql, rereads > 0):
+                        if gated and gated.result:
+                            return cast(T, gated.result[0])
                         return cast(T, None) if read and read.is_clear else await send()
                 except _Reread:
                     rereads -= 1
@@ -599,7 +605,7 @@ class Session:
                 try:
                     waits = [f"wait_for_locked_rows({'true' if lock is Lock.KEY_SHARE else 'false'})"] if lock else []
                     is_probed = sends_waits and (self._probes or lock and binding.xid) and text.scans
-                    if is_probed and await self._before_read(sql, text, query):
+                    if is_probed and await self._before_read(sql, text, query, discard):
                         waits.append("after_read()")
                     async with self._awaiting_causes(sql, text, query):
                         yield bool(text.lock if is_hooked else waits)
@@ -705,19 +711,26 @@ class Session:
         local.cursor_lock = max(local.cursor_lock, text.cursor_lock)
         return max(text.lock, local.cursor_lock) if text.fetches else text.lock
 
-    async def _before_read(self, sql: str, text: Text, query: Query | None, compiles: bool = True) -> bool:
+    async def _before_read(
+        self,
+        sql: str,
+        text: Text,
+        query: Query | None,
+        discard: Callable[[], None] | None = None,
+        compiles: bool = True,
+    ) -> bool:
         """True if after_read() must follow the statement."""
         if query and text.scans is Scans.PLAN and isinstance(query.rows, Sequence) and len(query.rows) <= PLANS_MAX:
-            probe = partial(self._probe, sql, text) if compiles else self._explain
+            probe = partial(self._probe, sql, text, discard) if compiles else self._explain
             return any([await probe(query, values) for values in query.rows])
         # Capture finds the routines in a text without a plan.
         is_due = await self.link.test(f"treaty_at.before_read({_json_literal([{'Call': sql.replace('\0', ' ')}])})")
         return is_due if text.scans is Scans.CODE else await self.link.test("treaty_at.before_read(NULL)") or is_due
 
-    async def _probe(self, sql: str, text: Text, query: Query, values: Any) -> bool:
-        awaiting_causes = partial(self._awaiting_causes, sql, text, query)
-        if self._probes and await is_clear(self.link, self._target, query, values, awaiting_causes):
-            return not (query.pipelined and query.pipelined.is_clear)
+    async def _probe(self, sql: str, text: Text, discard: Callable[[], None] | None, query: Query, values: Any) -> bool:
+        surrounds = partial(self._awaiting_causes, sql, text, query), partial(self._withholding, discard)
+        if self._probes and await is_clear(self.link, self._target, query, values, *surrounds):
+            return not (query.pipelined and query.pipelined.is_clear or query.gated and query.gated.result)
         return await self._explain(query, values)
 
     async def _explain(self, query: Query, values: Any) -> bool:
@@ -725,18 +738,24 @@ class Session:
             return await self.link.before_read(query, values)
         return await before_statement(self.link, query, values)
 
-    async def _wait_for_rows(self, waits: list[str], discard: Callable[[], None] | None, rereads: bool) -> None:
+    @asynccontextmanager
+    async def _withholding(self, discard: Callable[[], None] | None) -> AsyncIterator[None]:
+        """Surrounds a wait that follows the statement. If it fails, the application gets no row."""
         try:
-            if not rereads:
-                return await self.link.command("; ".join("SELECT treaty_at." + call for call in waits))
-            if not await self.link.test("treaty_at.after_read_or_repeat()"):
-                return
+            yield
         except BaseException as error:
             if self._local and self.link.status() is Status.OPEN:  # the statement has failed only for the application
                 self._local.refusal = self.link.error("25000", "the wait for locked rows was interrupted; roll back")
             if discard and isinstance(error, Exception):
                 discard()
             raise
+
+    async def _wait_for_rows(self, waits: list[str], discard: Callable[[], None] | None, rereads: bool) -> None:
+        async with self._withholding(discard):
+            if not rereads:
+                return await self.link.command("; ".join("SELECT treaty_at." + call for call in waits))
+            if not await self.link.test("treaty_at.after_read_or_repeat()"):
+                return
         if discard:
             discard()
         raise _Reread
@@ -1048,6 +1067,13 @@ def iterate(cursor: Any) -> Iterator[Any]:
     """A server-side cursor's __iter__(), through its hooked fetchmany()."""
     while rows := cursor.fetchmany(getattr(cursor, "itersize", 100)):
         yield from rows
+
+
+def gated_by(send: Callable[[str, Any], Any]) -> Gated:
+    async def call(text: str, values: Any) -> Any:
+        return send(text, values)
+
+    return Gated(call)
 
 
 def _awaitable[T](function: Callable[[], T]) -> Callable[[], Awaitable[T]]:

@@ -21,6 +21,7 @@ LITERAL = re.compile(r"'|\$\D|(?<![\w$])\d")  # what pg_stat_statements must not
 
 UNKNOWN, BOOL, BYTEA, INT8, INT2, INT4, TEXT, FLOAT8, BPCHAR, VARCHAR = 0, 16, 17, 20, 21, 23, 25, 701, 1042, 1043
 DATE, TIME, TIMESTAMP, TIMESTAMPTZ, INTERVAL, NUMERIC, UUID_OID = 1082, 1083, 1114, 1184, 1186, 1700, 2950
+_PARAMETER = re.compile(r"\$(\d+)")
 
 
 class Doubt(Exception):
@@ -33,6 +34,8 @@ class Bound(NamedTuple):
     text: str  # with $1, $2…
     declared: tuple[int, ...]
     texts: Callable[[Sequence[int]], Sequence[str | None]]  # of its values, for the types that the server has found
+    # Turns a gate into the driver's text and values, given those types. None if it cannot.
+    with_gate: Callable[[str, Sequence[int]], tuple[str, Any] | None]
 
 
 def array_text(texts: Iterable[str | None]) -> str:
@@ -86,6 +89,22 @@ def wire_text(data: bytes | memoryview | None, oid: int, is_binary: int) -> str 
     return str(_DECODERS[oid](bytes(data))) if is_binary else str(data, "utf-8")
 
 
+@lru_cache(1000)
+def with_marks(gate: str, sql: str) -> str | None:
+    """The gate with the placeholders of `sql`. The gate's own use of a value stays $1, which psycopg passes on."""
+    found = [mark for mark in _MARK.finditer(sql) if mark[0] != "%%"]
+    marks, used = list({mark[1] or n: mark[0] for n, mark in enumerate(found)}.values()), 0
+
+    def replace(parameter: re.Match[str]) -> str:
+        nonlocal used
+        if int(parameter[1]) != used + 1:
+            return parameter[0]
+        used += 1
+        return marks[used - 1]
+
+    return None if "$" in sql else _PARAMETER.sub(replace, gate.replace("%", "%%"))
+
+
 # Binding on the client. Each constant in the driver's literals becomes a parameter of the type that the parser gives it.
 
 _MARK = re.compile(r"%(?:%|(?:\(([^)]+)\))?[sbt])")
@@ -135,10 +154,31 @@ def _type_of_number(text: str) -> int:
     return INT4 if -(2**31) <= int(text) < 2**31 else INT8 if -(2**63) <= int(text) < 2**63 else NUMERIC
 
 
+_KEY_TYPES = {INT2: "int2", INT4: "int4", INT8: "int8", TEXT: "text", VARCHAR: "varchar", UUID_OID: "uuid"}
+_KEY_TYPES |= {BOOL: "bool", 1005: "int2[]", 1007: "int4[]", 1016: "int8[]", 1009: "text[]", 2951: "uuid[]"}
+
+
+def _with_literals(
+    texts: Sequence[str], declared: Sequence[int], gate: str, types: Sequence[int]
+) -> tuple[str, None] | None:
+    """The gate's own use of a value has a cast, because only its first use tells the type."""
+    parts, used = _PARAMETER.split(gate), 0
+    for at in range(1, len(parts), 2):
+        n = int(parts[at]) - 1
+        text = "'" + texts[n].replace("'", "''") + "'" if declared[n] == UNKNOWN else f"({texts[n]})"
+        if n == used:
+            parts[at], used = text, used + 1
+        elif name := _KEY_TYPES.get(types[n]):
+            parts[at] = f"({text}::pg_catalog.{name})"
+        else:
+            return None
+    return "".join(parts), None
+
+
 def bind_literals(sql: str, values: Any, quote: Callable[[Any], bytes]) -> Bound:
     """`quote` returns the driver's literal for a value."""
     if values is None:
-        return Bound(sql, (), lambda _: ())
+        return Bound(sql, (), lambda _: (), lambda gate, _: (gate, None))
     parsed = _parse_marks(sql)
     if not parsed or not isinstance(values, Mapping) and len(values) != len(parsed[1]):
         raise Doubt
@@ -156,7 +196,8 @@ def bind_literals(sql: str, values: Any, quote: Callable[[Any], bytes]) -> Bound
                 texts.append(text.replace("''", "'"))
                 parts.append(f"${len(texts)}")
         parts.append(mark.tail)
-    return Bound("".join(parts), tuple(types), lambda _: texts)
+    with_gate = (lambda *_: None) if "$" in sql else partial(_with_literals, texts, types)
+    return Bound("".join(parts), tuple(types), lambda _: texts, with_gate)
 
 
 # asyncpg, which converts each value to the type that the server has inferred.

@@ -28,7 +28,9 @@
  * makes it see the end of the stream and do so.
  */
 
-#define HEADERS_MAX 16384 /* memory of one connection, by the library */
+/* The library keeps a request's headers, a second copy of its cookies and the
+ * response's headers in this much memory. */
+#define CONNECTION_MEMORY 32768
 
 #define CONNECTIONS_DEFAULT 10000
 #define QUEUED_DEFAULT      64
@@ -409,7 +411,7 @@ static struct MHD_Daemon *start_library(struct http_door *d,
 		MHD_OPTION_NOTIFY_CONNECTION, http_on_connection, d,
 		MHD_OPTION_CONNECTION_LIMIT, sockets,
 		MHD_OPTION_CONNECTION_TIMEOUT, silence_s,
-		MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)HEADERS_MAX,
+		MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)CONNECTION_MEMORY,
 		MHD_OPTION_STRICT_FOR_CLIENT, 1,
 		d->tls ? MHD_OPTION_HTTPS_PRIORITIES : MHD_OPTION_END,
 		SERVER_TLS_PRIORITIES, MHD_OPTION_HTTPS_CERT_CALLBACK,

@@ -214,6 +214,13 @@ def after_an_older_leader(d, session):
     check("sessions end", d.ask("GET", "/api/v1/me", **session)[0] == 401)
 
 
+def beside_other_cookies(d, session):
+    """Other applications of the domain set theirs too."""
+    others = "".join("; c%02d=%0194d" % (i, 0) for i in range(58))
+    check("11 KiB of cookies", d.ask(
+        "GET", "/api/v1/me", Cookie=session["Cookie"] + others)[0] == 200)
+
+
 def below_a_base_path(d):
     d.stop(signal.SIGKILL)
     d.start("--http-base-path", "/treaty")
@@ -381,6 +388,7 @@ def sessions_and_secrets(folder):
             "an application's": key[1]["secret"],
             "cookie": session["Cookie"].partition("=")[2],
             "csrf": session["X_Treaty_CSRF"], "guess": "guess 7"}
+        beside_other_cookies(d, session)
         search(d, secrets)
         restart(d, session, token, signal.SIGTERM)
         restart(d, session, token, signal.SIGKILL)

@@ -28,6 +28,13 @@ bool listed_tables_have(struct bytes names, struct bytes table)
 	return bytes_equal(names, BYTES(LISTED_ALL));
 }
 
+/* A row without a primary key has the key of a constraint on the column "*". */
+static bool is_whole_row(struct bytes table, struct bytes values)
+{
+	return values.data == table.data + table.len + 2 &&
+	       table.data[table.len + 1] == '*';
+}
+
 bool listed_tables_forbid(const struct listed_tables *list, struct bytes key,
 			  bool is_shared, struct bytes *table)
 {
@@ -36,7 +43,7 @@ bool listed_tables_forbid(const struct listed_tables *list, struct bytes key,
 
 	if (lock_key_parse(key, &resource, &name, &values) != OK ||
 	    name.len == 0 ||
-	    (!lock_key_is_row(key) &&
+	    (!lock_key_is_row(key) && !is_whole_row(name, values) &&
 	     (is_shared || bytes_equal(name, BYTES("GET_LOCK")))))
 		return false;
 	/* Another database's table keeps its dot. It has a second key in its own resource. */

@@ -7,7 +7,8 @@
  *
  * Rules
  * -----
- *  - A write takes images like a branch, and so has the same lock keys. The keys are
+ *  - A statement that unlisted.h covers runs as it is.
+ *  - Any other write takes images like a branch, and so has the same lock keys. The keys are
  *    checked while the database locks the rows, and the images are dropped.
  *  - The rows that a write or locking read has missed get the check of read/wait_keys.h.
  *  - If the engine cannot image a write, any row may be affected. The write then waits

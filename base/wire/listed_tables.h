@@ -20,12 +20,13 @@
  *  - The install keeps the old names in that state for longer than LISTED_VALID_MS, and until
  *    the statements that are running then have ended. A branch on a newly listed table waits
  *    for the row locks that those have left.
- *  - Another treatyd may lack the list: one of 0.9.0, or one with another store. So a connected
- *    proxy also needs the confirmation on its own present connection.
+ *  - A leader confirms no list while a node of 0.9.0, which would ignore it, could take over.
+ *  - After a downgrade or with another store, treatyd lacks the list. So a connected proxy also
+ *    needs the confirmation on its own present connection.
  *
  * The report is a MSG_WAITERS with the version in .count, the database's name in .name and the
  * list in .input; treatyd 0.9.0 would close the connection at a new type of message. The reply
- * has treatyd's version in .count, and .existed if no unlisted table is locked.
+ * has treatyd's version in .count, and .existed if it confirms that version.
  *
  * Pure.
  */

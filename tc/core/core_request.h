@@ -322,6 +322,7 @@ struct request {
 	bool needs_receipt;
 	struct bytes receipts; /* COMMIT: the keys of such work, each a u64 */
 	bool sees_waits;       /* WAITS: the agent can see and end them */
+	bool has_old_node; /* TABLE_LIST: a node that would ignore the list may take over */
 
 	/* REPORT: PHASE_ONE_DONE, …_FAILED, RDONLY, or REGISTERED */
 	enum branch_status report;

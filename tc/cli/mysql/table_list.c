@@ -227,5 +227,5 @@ void table_list_print(struct admin *a, const struct table_list_result *r,
 		buf_put_text(
 			out,
 			"The list is pending. It takes effect once a proxy or agent has reported it to treatyd,\n"
-			"and no global transaction holds a row of another table.\n");
+			"no global transaction holds a row of another table, and no node runs 0.9.0.\n");
 }

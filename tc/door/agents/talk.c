@@ -242,6 +242,15 @@ static void on_request(struct agent *a, const struct msg *m, struct event *ev)
 				   "program would not see their row locks: "
 				   "write it through libtreaty or the proxy");
 	}
+	if (rc == OK && ev->request.type == RQ_TABLE_LIST) {
+		struct bytes node;
+
+		/* Without the nodes' versions it gives no answer, and the agent asks again. */
+		if (door_find_old_node(d->base.port, &d->base.arena, &node) !=
+		    OK)
+			return;
+		ev->request.has_old_node = node.len > 0;
+	}
 	if (rc == OK && d->base.port->event(d->base.port->ctx, ev) != OK)
 		rc = E_NOMEM;
 	if (rc != OK)

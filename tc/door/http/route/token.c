@@ -112,38 +112,24 @@ static bool cluster_knows_scopes(const struct http_api *api,
 				 struct http_call *call,
 				 struct http_answer *answer, unsigned scopes)
 {
-	struct bytes none, node;
-	struct json_walk nodes;
-	struct buf group;
-	size_t n = 0;
+	struct bytes node;
+	int rc;
 
-	if (!api->port->group || !(scopes & ~(unsigned)SCOPES_OF_0_9_0))
+	if (!(scopes & ~(unsigned)SCOPES_OF_0_9_0))
 		return true;
-	buf_init(&group, &call->arena->as_mem);
-	api->port->group(api->port->ctx, &group);
-	if (buf_error(&group) != OK) {
+	rc = door_find_old_node(api->port, call->arena, &node);
+	if (rc == E_NOMEM)
 		(void)http_no_memory(answer);
-		return false;
-	}
-	json_walk_init(&nodes, json_member_of(buf_bytes(&group), "nodes"));
-	for (; json_walk(&nodes, &none, &node); n++) {
-		if (!bytes_equal(json_member_of(node, "version"),
-				 BYTES("\"0.9.0\"")) ||
-		    bytes_equal(json_member_of(node, "state"),
-				BYTES("\"stopped\"")))
-			continue;
-		node = json_member_of(node, "node");
+	else if (rc != OK)
+		http_problem(
+			answer, PROBLEM_STORE,
+			"the cluster's nodes could not be read, so it is unknown whether all of them know this scope; nothing was done, try again");
+	else if (node.len > 0)
 		http_problem(
 			answer, PROBLEM_WRONG_STATE,
 			"the node %.*s runs 0.9.0, which cannot open a store with the scope metrics or backoffice; nothing was done, so upgrade that node first",
 			SHORT(node));
-		return false;
-	}
-	if (n == 0)
-		http_problem(
-			answer, PROBLEM_STORE,
-			"the cluster's nodes could not be read, so it is unknown whether all of them know this scope; nothing was done, try again");
-	return n > 0;
+	return rc == OK && node.len == 0;
 }
 
 static bool label_good(struct http_call *call, struct http_answer *answer,

@@ -1,3 +1,4 @@
+#include "rm-agent/at/resource/capture_gates.h"
 #include "rm-agent/at/resource/resource_impl.h"
 
 #include "base/os/clock.h"
@@ -316,6 +317,7 @@ void at_resource_release(struct at_resource *r)
 	identity_free(r->identity);
 	logins_free(r->logins);
 	shared_catalog_fini(&r->catalog);
+	capture_gates_fini(r);
 	list_copy_fini(&r->listed);
 	at_undo_sql_fini(&r->sql);
 	at_undo_sql_fini(&r->guard);

@@ -103,7 +103,7 @@ static struct bytes kept_key(const struct pq_call *call, struct bytes text,
 	    call->at->unstable)
 		return BYTES("");
 	buf_init(&key, &arena->as_mem);
-	buf_printf(&key, "%" PRIu64 " types",
+	buf_printf(&key, "serial %" PRIu64 " types",
 		   call->run.serial ? *call->run.serial : 0);
 	for (size_t i = 0; i < call->run.n_params; i++)
 		buf_printf(&key, " %u", (unsigned)call->params[i].type);
@@ -179,6 +179,7 @@ int pq_call_run(struct pq_call *call, struct bytes sql,
 	run->shape.split = AT_SPLIT_TEXT;
 	run->run = run_for_engine;
 	run->ctx = call;
+	pg_kept_make_room(pg_of(call->at->db));
 	if (rc == OK)
 		rc = shape_to_utf8(call->at, sql, &run->sql);
 	return rc == OK ? at_run_statement(call->at, run) : rc;

@@ -44,6 +44,7 @@ struct pg_db {
 	bool pooled;        /* somebody in between hands out other sessions */
 	uint64_t queued_ms; /* db_facts.queued_ms */
 	bool keeps;         /* statements can be kept prepared */
+	bool lacks_room;    /* for one more, as a transaction has found */
 	uint64_t nonce;     /* random, in their names */
 	/* A batch of ours has begun the transaction and used kept statements in it:
 	 * they are there, and nobody else runs anything in between. */
@@ -146,6 +147,8 @@ MUST_CHECK int pg_kept_look(struct pg_db *p);
 void pg_kept_lost(struct pg_db *p);
 /* Leave none behind in the application's session, if that is possible. */
 void pg_kept_close(struct pg_db *p);
+/* After .lacks_room, drops the least recently used statements, unless a transaction is open. */
+void pg_kept_make_room(struct pg_db *p);
 /*
  * The kept statement for this SQL. *fresh: it must still be prepared. NULL
  * (with OK) if it is better run without keeping it: the session is not ours, or

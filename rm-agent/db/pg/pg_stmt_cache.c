@@ -144,6 +144,22 @@ void pg_kept_close(struct pg_db *p)
 	pg_kept_lost(p);
 }
 
+void pg_kept_make_room(struct pg_db *p)
+{
+	struct kept_stmt *s;
+	uint64_t ids[8];
+	size_t n = 0;
+
+	if (!p->lacks_room || pg_state(p) != DB_IDLE)
+		return;
+	p->lacks_room = false;
+	while (n < ARRAY_LEN(ids) && (s = kept_any(&p->db.kept))) {
+		ids[n++] = s->id;
+		kept_remove(&p->db.kept, s);
+	}
+	deallocate(p, ids, n);
+}
+
 /* COPY does not work in a pipeline, which kept statements run in. */
 static bool may_keep(const struct pg_db *p, const struct db_stmt *stmt)
 {
@@ -165,7 +181,8 @@ int pg_kept_for(struct pg_db *p, const struct db_stmt *stmt,
 		return OK;
 	victim = kept_victim(&p->db.kept);
 	if (victim) {
-		if (pg_state(p) != DB_IDLE)
+		p->lacks_room = pg_state(p) != DB_IDLE;
+		if (p->lacks_room)
 			return OK;
 		deallocate(p, &victim->id, 1);
 		kept_remove(&p->db.kept, victim);

@@ -218,6 +218,20 @@ def test_a_session_that_drops_its_statements_goes_on(w: Any) -> None:
             check_equal("the rows", [client.execute(s.name, 10).rows for _ in range(3)], ["100"] * 3)
 
 
+def test_a_named_statement_keeps_its_gated_plan_even_after_many_others(w: Any) -> None:
+    s = setup_of(w, False)
+    runs = "SELECT max(generic_plans + custom_plans) FROM pg_prepared_statements WHERE statement LIKE '%last_one%shut()%'"
+    for client in s.clients():
+        agents_round(s.db)
+        text = s.warm(client, READ, 10)
+        with s.scope(client, True, True):
+            for _ in range(130):  # a connection keeps 128
+                client.prepare(s.name, text)
+                check_equal("the rows", [client.execute(s.name, 10).rows for _ in range(2)], ["100"] * 2)
+        s.warm(client, "SELECT balance AS last_one FROM account WHERE id = $1", 1)
+        check_equal("the runs of the prepared text, which the third use compiles", client.attempt(runs).rows, "1")
+
+
 def test_connections_share_a_gate_only_under_the_same_search_path(w: Any) -> None:
     s = setup_of(w, False)
     s.db.root.sql("SET ROLE app; CREATE SCHEMA other; CREATE TABLE other.account (LIKE account INCLUDING ALL)")

@@ -70,7 +70,10 @@
     <profile>
       <id>tests</id>
       <activation><file><exists>${basedir}/../../sql_cases.txt</exists></file></activation>
-      <properties><maven.test.skip>false</maven.test.skip></properties>
+      <properties>
+        <maven.test.skip>false</maven.test.skip>
+        <argLine>"-Djdk.net.hosts.file=${project.basedir}/src/test/resources/hosts"</argLine>
+      </properties>
       <dependencies>
         <dependency>
           <groupId>org.junit.jupiter</groupId>

@@ -3,9 +3,6 @@ package treaty;
 import java.io.IOException;
 import java.net.URI;
 import java.net.URLEncoder;
-import java.net.http.HttpClient;
-import java.net.http.HttpRequest;
-import java.net.http.HttpResponse;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -13,16 +10,19 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.TreeMap;
+import treaty.internal.Connections;
 import treaty.internal.Context;
 import treaty.internal.Http;
 import treaty.internal.Json;
 import treaty.internal.Origins;
 import treaty.internal.OutgoingCall;
 import treaty.internal.Scope;
+import treaty.internal.Trace;
 
 /** A TCC branch, from {@link Treaty#tcc}. One URL receives try, confirm and cancel. */
 public final class Tcc {
-    private static final HttpClient PARTICIPANTS = Http.client().build();
+    private static final Connections PARTICIPANTS = new Connections(null);
 
     private final Treaty treaty;
     private final String url;
@@ -104,32 +104,33 @@ public final class Tcc {
 
     private String sendTry(Scope scope, String branch) {
         String xid = scope.xid();
-        var request = HttpRequest.newBuilder(URI.create(url + (url.contains("?") ? "&" : "?") + "gid="
-                + URLEncoder.encode(xid, StandardCharsets.UTF_8) + "&trans_type=tcc&branch_id=" + branch + "&op=try"));
-        headers.forEach(request::setHeader);
-        Http.XID_HEADERS.forEach(name -> request.setHeader(name, xid));
-        request.setHeader("Idempotency-Key", xid + "/" + branch + "/try");
+        URI target = URI.create(url + (url.contains("?") ? "&" : "?") + "gid="
+                + URLEncoder.encode(xid, StandardCharsets.UTF_8) + "&trans_type=tcc&branch_id=" + branch + "&op=try");
+        Map<String, String> sent = new TreeMap<>(String.CASE_INSENSITIVE_ORDER);
+        sent.putAll(headers);
+        sent.computeIfAbsent("traceparent", absent -> Trace.traceparent());
+        Http.XID_HEADERS.forEach(name -> sent.put(name, xid));
+        sent.put("Idempotency-Key", xid + "/" + branch + "/try");
         Duration limit = Objects.requireNonNullElse(timeout, Duration.ofSeconds(30));
-        request.setHeader(Deadline.HEADER, Long.toString(limit.toMillis()));
+        sent.put(Deadline.HEADER, Long.toString(limit.toMillis()));
         if (data != null) {
-            request.setHeader("Content-Type", "application/json");
+            sent.put("Content-Type", "application/json");
         }
-        request.POST(HttpRequest.BodyPublishers.ofString(data == null ? "" : data.json()));
         String unknown = "try of " + xid + ": outcome unknown: ";
-        HttpResponse<String> response;
+        Connections.Response response;
         try {
-            response = Http.send(PARTICIPANTS, request, limit);
+            response = PARTICIPANTS.send(target, sent, data == null ? "" : data.json(), limit);
         } catch (IOException e) {
             throw new UnknownOutcomeException(unknown + e, xid, null, null, e);
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
             throw new UnknownOutcomeException(unknown + e, xid, null, null, e);
         }
-        if (response.statusCode() == 409) {
+        if (response.status() == 409) {
             Map<String, Object> refusal = Json.parseObject(response.body());
             throw new RefusedException(Objects.requireNonNullElse(Json.text(refusal, "message"),
                     "the participant refused the try of " + xid), xid, Json.text(refusal, "error"), null);
-        } else if (response.statusCode() >= 400
+        } else if (response.status() >= 400
                 && Boolean.TRUE.equals(Json.parseObject(response.body()).get("conflict"))) {
             var conflict = new ConflictException("try of " + xid + " met a lock conflict; run the transaction again",
                     xid, "lock_conflict", null);
@@ -138,11 +139,11 @@ public final class Tcc {
                 scope.drop(conflict);
             }
             throw conflict;
-        } else if (response.statusCode() / 100 != 2) {
+        } else if (response.status() / 100 != 2) {
             Map<String, Object> failure = Json.parseObject(response.body());
             String why = Barrier.RETURNED_FALSE.equals(failure.get("error")) ? ": " + failure.get("message") : "";
-            throw new UnknownOutcomeException(unknown + "HTTP " + response.statusCode() + why, xid, null, null, null);
-        } else if (!response.headers().allValues(Http.RECEIPT_HEADER).contains(Http.PARTICIPANT_RECEIPT)
+            throw new UnknownOutcomeException(unknown + "HTTP " + response.status() + why, xid, null, null, null);
+        } else if (!response.hasHeader(Http.RECEIPT_HEADER, Http.PARTICIPANT_RECEIPT)
                 && !treaty.coordinator().options().noReceipts().lists(Origins.withPath(url))) {
             throw new UnknownOutcomeException(unknown + OutgoingCall.missingReceipt("POST " + Origins.withPath(url))
                     + " and, for its confirm and cancel, in treatyd's no_receipt_targets", xid, null, null, null);

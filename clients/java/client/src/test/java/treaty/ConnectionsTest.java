@@ -349,6 +349,22 @@ final class ConnectionsTest {
         }
     }
 
+    /** The names are in src/test/resources/hosts. */
+    @Test
+    void aHostMayHaveAnUnderscoreOrAFirstAddressThatIsDown() throws Exception {
+        for (String host : List.of("treaty_server", "second-listens")) {
+            try (var server = new Server("http", (s, socket) -> write(socket, OK));
+                    Treaty client = client(server.url.replace("127.0.0.1", host))) {
+                assertEquals("größe", commit(client));
+            }
+        }
+        try (var server = new Server("https", (s, socket) -> write(socket, OK));
+                Treaty client = client(server.url.replace("127.0.0.1", "treaty_server"))) {
+            String message = assertThrows(UnavailableException.class, () -> commit(client)).getMessage();
+            assertTrue(message.contains("a name with an underscore"), message);
+        }
+    }
+
     @Test
     void aGatewayMayChunkOrCloseItsResponses() throws Exception {
         String chunk = Integer.toHexString(BODY.getBytes(UTF_8).length) + "\r\n" + BODY + "\r\n0\r\n\r\n";

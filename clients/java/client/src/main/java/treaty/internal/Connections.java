@@ -5,10 +5,12 @@ import java.lang.System.Logger.Level;
 import java.lang.ref.Cleaner;
 import java.lang.ref.Reference;
 import java.net.ConnectException;
+import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.net.Socket;
 import java.net.SocketTimeoutException;
 import java.net.URI;
+import java.net.UnknownHostException;
 import java.nio.ByteBuffer;
 import java.nio.channels.SocketChannel;
 import java.nio.charset.StandardCharsets;
@@ -26,6 +28,7 @@ import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLHandshakeException;
 import javax.net.ssl.SSLParameters;
 import javax.net.ssl.SSLSocket;
+import javax.net.ssl.SSLSocketFactory;
 import org.apache.hc.core5.http.ClassicHttpRequest;
 import org.apache.hc.core5.http.ClassicHttpResponse;
 import org.apache.hc.core5.http.Header;
@@ -43,16 +46,18 @@ import org.apache.hc.core5.http.protocol.HttpProcessorBuilder;
 import org.apache.hc.core5.http.protocol.RequestContent;
 import org.apache.hc.core5.http.protocol.RequestTargetHost;
 import org.apache.hc.core5.http.protocol.RequestUserAgent;
+import org.apache.hc.core5.net.URIAuthority;
 
 /**
- * Blocking connections to the coordinator, which stay open. Apache HttpCore speaks HTTP/1.1 on them, in the caller's
+ * Blocking connections to the coordinator or to participants, which stay open. Apache HttpCore speaks HTTP/1.1 on them, in the caller's
  * thread. Each socket is a channel, so that an interrupt ends the wait. There are no proxies or redirects.
  *
- * <p>java.net.http needs more CPU time, because it hands each exchange between threads. HttpURLConnection ignores
- * interrupts, and silently repeats a POST, so that a request that was applied can appear as one that was never sent.
+ * <p>java.net.http needs more CPU time, because it hands each exchange between threads. It also rejects a host
+ * with an underscore, and tries only a name's first address. HttpURLConnection ignores interrupts, and silently repeats
+ * a POST, so that a request that was applied can appear as one that was never sent.
  */
-final class Connections {
-    /** Includes the TLS handshake. */
+public final class Connections {
+    /** For each address of the host. Includes the TLS handshake. */
     private static final Duration CONNECT_TIMEOUT = Duration.ofSeconds(2);
     /** A firewall may have forgotten a connection that was idle for longer. */
     private static final long IDLE_MAX_NS = TimeUnit.SECONDS.toNanos(30);
@@ -68,11 +73,15 @@ final class Connections {
     private final Deque<Connection> idle = new ConcurrentLinkedDeque<>();
 
     /** A complete response. */
-    record Response(int status, ClassicHttpResponse head, String body) {
+    public record Response(int status, ClassicHttpResponse head, String body) {
         /** Returns the first value, or "". */
         String header(String name) {
             Header found = head.getFirstHeader(name);
             return found == null ? "" : found.getValue();
+        }
+
+        public boolean hasHeader(String name, String value) {
+            return Arrays.stream(head.getHeaders(name)).map(Header::getValue).anyMatch(value::equals);
         }
     }
 
@@ -122,7 +131,8 @@ final class Connections {
         }
     }
 
-    Connections(SSLContext tls) {
+    /** Null stands for the JVM's default context. */
+    public Connections(SSLContext tls) {
         this.tls = tls;
         Deque<Connection> abandoned = idle;
         CLEANER.register(this, () -> abandoned.forEach(Connection::close));
@@ -132,19 +142,19 @@ final class Connections {
      * Sends one request once: a POST, or a GET if the body is null. The timeout covers the whole exchange.
      * After a ConnectException or an SSLHandshakeException, the server has not seen the request.
      */
-    Response send(URI url, Map<String, String> headers, String body, Duration timeout)
+    public Response send(URI url, Map<String, String> headers, String body, Duration timeout)
             throws IOException, InterruptedException {
         if (Thread.interrupted()) {
             throw new InterruptedException();
         }
         long deadline = System.nanoTime() + timeout.toNanos();
-        var request = new BasicClassicHttpRequest(body == null ? "GET" : "POST", url);
+        var request = new BasicClassicHttpRequest(body == null ? "GET" : "POST", URI.create(url.toASCIIString()));
         headers.forEach(request::addHeader);
         if (body != null) {
             request.setEntity(new ByteArrayEntity(body.getBytes(StandardCharsets.UTF_8), null));
         }
         try {
-            return exchange(lease(url), request, deadline);
+            return exchange(lease(request, deadline), request, deadline);
         } catch (IOException e) {
             if (Thread.interrupted()) {
                 throw new InterruptedException();
@@ -184,8 +194,8 @@ final class Connections {
         }
     }
 
-    private Connection lease(URI url) throws IOException {
-        String origin = url.getScheme() + "://" + url.getRawAuthority();
+    private Connection lease(ClassicHttpRequest request, long deadline) throws IOException {
+        String origin = request.getScheme() + "://" + request.getAuthority();
         for (Connection connection : idle) {
             if (connection.origin.equals(origin) && idle.remove(connection)) {
                 if (connection.isUsable()) {
@@ -194,7 +204,7 @@ final class Connections {
                 connection.close();
             }
         }
-        return connect(url, origin);
+        return connectToAny(request, origin, deadline);
     }
 
     private void release(Connection connection) {
@@ -207,12 +217,33 @@ final class Connections {
         }
     }
 
-    private Connection connect(URI url, String origin) throws IOException {
-        if (url.getHost() == null) {
-            throw new IllegalArgumentException("unsupported URI " + url);
+    /** Tries the host's addresses in turn. HttpCore has parsed the host, because URI has none if it has an underscore. */
+    private Connection connectToAny(ClassicHttpRequest request, String origin, long deadline) throws IOException {
+        boolean secure = "https".equalsIgnoreCase(request.getScheme());
+        URIAuthority host = request.getAuthority();
+        if (host == null || !secure && !"http".equalsIgnoreCase(request.getScheme())) {
+            throw new IllegalArgumentException("the URL does not begin with http[s]://host[:port]");
         }
-        boolean secure = url.getScheme().equalsIgnoreCase("https");
-        var address = new InetSocketAddress(url.getHost(), url.getPort() >= 0 ? url.getPort() : secure ? 443 : 80);
+        InetAddress[] addresses;
+        try {
+            addresses = InetAddress.getAllByName(host.getHostName());
+        } catch (UnknownHostException e) {
+            throw (ConnectException) new ConnectException(e.toString()).initCause(e);
+        }
+        int port = host.getPort() >= 0 ? host.getPort() : secure ? 443 : 80;
+        for (int i = 0;; i++) {
+            try {
+                return connect(new InetSocketAddress(addresses[i], port), secure ? host.getHostName() : null, origin);
+            } catch (ConnectException e) {
+                if (i + 1 == addresses.length || System.nanoTime() - deadline >= 0 || Thread.currentThread().isInterrupted()) {
+                    throw e;
+                }
+            }
+        }
+    }
+
+    /** Without a name to verify, there is no TLS. */
+    private Connection connect(InetSocketAddress address, String tlsName, String origin) throws IOException {
         Connection connection = null;
         CompletableFuture<Void> timer = new CompletableFuture<>();
         boolean connected = false;
@@ -221,7 +252,7 @@ final class Connections {
             timer = connection.closeAfter(CONNECT_TIMEOUT.toNanos());
             connection.channel.socket().setTcpNoDelay(true);
             connection.channel.socket().connect(address);
-            connection.http.bind(secure ? handshake(connection.socket, url.getHost()) : connection.socket);
+            connection.http.bind(tlsName != null ? handshake(connection.socket, tlsName) : connection.socket);
             connected = timer.complete(null);
             if (!connected) {
                 throw new SocketTimeoutException();
@@ -244,11 +275,15 @@ final class Connections {
 
     private Socket handshake(Socket plain, String host) throws IOException {
         String name = host.replaceAll("^\\[|]$|\\.$", "");
-        var socket = (SSLSocket) tls.getSocketFactory().createSocket(plain, name, plain.getPort(), true);
+        var factory = tls == null ? (SSLSocketFactory) SSLSocketFactory.getDefault() : tls.getSocketFactory();
+        var socket = (SSLSocket) factory.createSocket(plain, name, plain.getPort(), true);
         SSLParameters parameters = socket.getSSLParameters();
         parameters.setEndpointIdentificationAlgorithm("HTTPS");
         parameters.setProtocols(Arrays.stream(parameters.getProtocols()).filter(TLS_VERSIONS::contains).toArray(String[]::new));
-        if (!name.matches("[\\d.]+|.*:.*")) { // by itself, a socket sends only a name that has a dot
+        if (name.contains("_")) {
+            throw new SSLHandshakeException("Java verifies no certificate for a name with an underscore, such as " + name
+                    + "; give the host another name");
+        } else if (!name.matches("[\\d.]+|.*:.*")) { // by itself, a socket sends only a name that has a dot
             parameters.setServerNames(List.of(new SNIHostName(name)));
         }
         socket.setSSLParameters(parameters);

@@ -1,22 +1,10 @@
 package treaty.internal;
 
-import java.io.ByteArrayOutputStream;
-import java.io.IOException;
-import java.net.http.HttpClient;
-import java.net.http.HttpRequest;
-import java.net.http.HttpResponse;
-import java.nio.ByteBuffer;
-import java.nio.charset.StandardCharsets;
-import java.time.Duration;
 import java.util.Collection;
 import java.util.List;
 import java.util.Set;
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CompletionStage;
-import java.util.concurrent.Flow;
-import java.util.concurrent.TimeUnit;
 
-/** HTTP/1.1 without proxies or redirects, and with limits on the whole response. */
+/** The names and limits of Treaty's HTTP calls. */
 public final class Http {
     /** C services and Seata read the first name. The second survives proxies that drop names with an underscore. */
     public static final List<String> XID_HEADERS = List.of("TX_XID", "TX-XID");
@@ -53,62 +41,5 @@ public final class Http {
             return null;
         }
         return name.equals(CALL_HEADER) || name.equals(RECEIPT_HEADER) ? String.join(", ", values) : values.iterator().next();
-    }
-
-    public static HttpClient.Builder client() {
-        return HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).proxy(HttpClient.Builder.NO_PROXY)
-                .connectTimeout(Duration.ofSeconds(2));
-    }
-
-    public static HttpResponse<String> send(HttpClient client, HttpRequest.Builder request, Duration timeout)
-            throws IOException, InterruptedException {
-        long deadline = System.nanoTime() + timeout.toNanos();
-        return client.send(request.timeout(timeout).build(), head -> new LimitedBody(deadline));
-    }
-
-    /** HttpRequest's own timeout ends with the response's headers. */
-    private static final class LimitedBody implements HttpResponse.BodySubscriber<String> {
-        private final ByteArrayOutputStream bytes = new ByteArrayOutputStream();
-        private final CompletableFuture<String> body = new CompletableFuture<>();
-
-        LimitedBody(long deadline) {
-            body.orTimeout(deadline - System.nanoTime(), TimeUnit.NANOSECONDS);
-        }
-
-        @Override
-        public CompletionStage<String> getBody() {
-            return body;
-        }
-
-        @Override
-        public void onSubscribe(Flow.Subscription subscription) {
-            body.exceptionally(error -> {
-                subscription.cancel();
-                return null;
-            });
-            subscription.request(Long.MAX_VALUE);
-        }
-
-        @Override
-        public void onNext(List<ByteBuffer> buffers) {
-            for (ByteBuffer buffer : buffers) {
-                byte[] part = new byte[buffer.remaining()];
-                buffer.get(part);
-                bytes.writeBytes(part);
-            }
-            if (bytes.size() > BODY_MAX) {
-                onError(new IOException("the response exceeds 64 MiB"));
-            }
-        }
-
-        @Override
-        public void onError(Throwable error) {
-            body.completeExceptionally(error);
-        }
-
-        @Override
-        public void onComplete() {
-            body.complete(bytes.toString(StandardCharsets.UTF_8));
-        }
     }
 }

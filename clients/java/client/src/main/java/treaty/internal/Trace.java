@@ -3,7 +3,7 @@ package treaty.internal;
 import java.lang.System.Logger.Level;
 
 /** Reads OpenTelemetry's current span by reflection, because the application may lack that library. */
-final class Trace {
+public final class Trace {
     private static final Class<?> SPAN = find("Span");
     private static final Class<?> CONTEXT = find("SpanContext");
     private static final Class<?> FLAGS = find("TraceFlags");
@@ -11,7 +11,7 @@ final class Trace {
     private Trace() { }
 
     /** Returns the span's W3C header, or null without a valid span. */
-    static String traceparent() {
+    public static String traceparent() {
         if (SPAN == null || CONTEXT == null || FLAGS == null) {
             return null;
         }

@@ -57,7 +57,7 @@
         <version>3.8.0</version>
         <configuration>
           <rules>
-            <requireJavaVersion><version>${maven.compiler.release}</version></requireJavaVersion>
+            <requireJavaVersion><version>25</version></requireJavaVersion>
             <requireMavenVersion><version>3.10</version></requireMavenVersion>
           </rules>
         </configuration>

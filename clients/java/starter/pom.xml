@@ -8,7 +8,12 @@
   </parent>
   <artifactId>treaty-spring-boot-starter</artifactId>
 
-  <!-- One jar serves Spring Boot 3.5 and 4, so the code names no class or method that differs between them. -->
+  <properties>
+    <!-- Spring parses this jar's classes, and up to Boot 3.3 it rejects those of Java 25. -->
+    <maven.compiler.release>21</maven.compiler.release>
+  </properties>
+
+  <!-- One jar serves Spring Boot 3.2 and later, so the code names no class or method that differs between them. -->
   <dependencyManagement>
     <dependencies>
       <dependency>

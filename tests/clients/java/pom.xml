@@ -32,7 +32,6 @@
     <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-actuator</artifactId></dependency>
     <dependency><groupId>org.springframework.cloud</groupId><artifactId>spring-cloud-starter-openfeign</artifactId></dependency>
     <dependency><groupId>org.flywaydb</groupId><artifactId>flyway-mysql</artifactId></dependency>
-    <dependency><groupId>org.flywaydb</groupId><artifactId>flyway-database-postgresql</artifactId></dependency>
     <dependency><groupId>com.mysql</groupId><artifactId>mysql-connector-j</artifactId></dependency>
     <dependency><groupId>org.postgresql</groupId><artifactId>postgresql</artifactId></dependency>
     <dependency><groupId>org.springframework</groupId><artifactId>spring-webflux</artifactId></dependency>
@@ -63,6 +62,13 @@
       </properties>
     </profile>
     <profile>
+      <id>flyway10</id> <!-- it has moved PostgreSQL's support -->
+      <activation><property><name>!oldest.spring-boot</name></property></activation>
+      <dependencies>
+        <dependency><groupId>org.flywaydb</groupId><artifactId>flyway-database-postgresql</artifactId></dependency>
+      </dependencies>
+    </profile>
+    <profile>
       <id>newest</id>
       <dependencies>
         <dependency><groupId>com.mysql</groupId><artifactId>mysql-connector-j</artifactId><version>[9,)</version></dependency>
@@ -74,9 +80,13 @@
       <id>oldest</id>
       <properties>
         <boot.version>${oldest.spring-boot}</boot.version>
+        <cloud.version>2023.0.0</cloud.version>
       </properties>
       <dependencies>
         <dependency><groupId>org.postgresql</groupId><artifactId>postgresql</artifactId><version>${oldest.postgresql}</version></dependency>
+        <dependency><groupId>org.apache.httpcomponents.client5</groupId><artifactId>httpclient5</artifactId></dependency>
+        <dependency><groupId>org.eclipse.jetty</groupId><artifactId>jetty-client</artifactId></dependency>
+        <dependency><groupId>com.squareup.okhttp3</groupId><artifactId>okhttp</artifactId></dependency>
       </dependencies>
     </profile>
     <profile>

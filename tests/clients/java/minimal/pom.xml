@@ -6,8 +6,10 @@
   <artifactId>treaty-minimal</artifactId>
   <version>1</version>
 
+  <properties><treaty.group>invalid.treaty</treaty.group></properties>
+
   <dependencies>
-    <dependency><groupId>invalid.treaty</groupId><artifactId>${treaty.artifact}</artifactId><version>${treaty.version}</version></dependency>
+    <dependency><groupId>${treaty.group}</groupId><artifactId>${treaty.artifact}</artifactId><version>${treaty.version}</version></dependency>
   </dependencies>
 
   <build>

@@ -12,6 +12,7 @@ import java.util.UUID;
 import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicInteger;
 import javax.sql.DataSource;
+import org.springframework.beans.BeanWrapperImpl;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnProperty;
@@ -22,6 +23,7 @@ import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Primary;
 import org.springframework.core.task.TaskDecorator;
+import org.springframework.http.client.reactive.JdkClientHttpConnector;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
 import org.springframework.scheduling.annotation.AsyncConfigurer;
@@ -138,7 +140,7 @@ public class App {
 
     @Bean
     WebClient webClient() {
-        return WebClient.create();
+        return WebClient.builder().clientConnector(new JdkClientHttpConnector()).build();
     }
 
     @Bean
@@ -157,7 +159,12 @@ public class App {
         @Bean
         HikariDataSource pool() {
             HikariDataSource config = Pools.of(urlVariable, 10);
-            config.setExceptionOverride(new Counting());
+            var fields = new BeanWrapperImpl(config); // HikariCP 5 takes only a class name
+            if (fields.isWritableProperty("exceptionOverride")) {
+                fields.setPropertyValue("exceptionOverride", new Counting());
+            } else {
+                config.setExceptionOverrideClassName(Counting.class.getName());
+            }
             return new HikariDataSource(config);
         }
 

@@ -47,9 +47,13 @@ import org.springframework.context.ApplicationContext;
 import org.springframework.core.io.buffer.DataBuffer;
 import org.springframework.dao.CannotAcquireLockException;
 import org.springframework.http.MediaType;
+import org.springframework.http.client.BufferingClientHttpRequestFactory;
+import org.springframework.http.client.ClientHttpRequestFactory;
+import org.springframework.http.client.SimpleClientHttpRequestFactory;
 import org.springframework.jdbc.core.ConnectionCallback;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.transaction.IllegalTransactionStateException;
+import org.springframework.util.ClassUtils;
 import org.springframework.web.client.HttpServerErrorException;
 import org.springframework.web.client.RestClient;
 import org.springframework.web.client.RestClientException;
@@ -346,7 +350,8 @@ final class Checks {
     public void theApplicationsOwnHooksAndMetricsStay() throws Exception {
         int before = App.ADJUDICATED.get();
         fails(SQLException.class, () -> db.execute("SELECT missing FROM items"));
-        same(App.ADJUDICATED.get() > before, true);
+        // HikariCP 5 asks only about an error that would close the connection.
+        same(App.ADJUDICATED.get() > before, ClassUtils.hasMethod(HikariDataSource.class, "getExceptionOverride"));
         same(context.getBean(MeterRegistry.class).get("hikaricp.connections.max").gauge().value(), 10.0);
         same(context.getBean(MeterRegistry.class).get("jdbc.connections.max").gauge().value(), 10.0);
         App.TENANT.set("acme");
@@ -573,6 +578,29 @@ final class Checks {
         rows();
     }
 
+    /** Before Spring Boot 3.5, it follows no redirects with the JDK's client. */
+    private boolean webClientFollows() {
+        return context.containsBean("clientHttpConnectorBuilder");
+    }
+
+    public void aRestClientTakesTheXidOnlyToListedOriginsAfterARedirect() throws Exception {
+        List<RestClient> clients = new ArrayList<>(List.of(http));
+        if (!context.containsBean("clientHttpRequestFactoryBuilder")) { // before Spring Boot 3.4
+            for (String kind : List.of("Simple", "HttpComponents", "Jetty", "OkHttp3")) {
+                var factory = (ClientHttpRequestFactory) Class.forName("org.springframework.http.client." + kind
+                        + "ClientHttpRequestFactory").getConstructor().newInstance();
+                clients.add(http.mutate().requestFactory(factory).build());
+            }
+            var buffering = new BufferingClientHttpRequestFactory(new SimpleClientHttpRequestFactory());
+            clients.add(http.mutate().requestFactory(buffering).build());
+        }
+        for (RestClient client : clients) {
+            work.global(() -> Map.of(App.URL, "GET null " + Treaty.xid() + " key", UNLISTED, "GET null null null")
+                    .forEach((origin, echo) -> same(client.get().uri(App.URL + "/redirect?status=302&to=" + origin + "/echo")
+                            .header("Authorization", "key").retrieve().body(String.class), echo)));
+        }
+    }
+
     public void aWebClientTakesTheXidOnlyToListedOriginsAfterARedirect() throws Exception {
         work.global(() -> {
             String own = App.URL + "/echo";
@@ -581,12 +609,13 @@ final class Checks {
                     "303&to=" + own, "GET null " + Treaty.xid() + " key", "302&to=" + other, "GET null null null")
                     .forEach((query, echo) -> same(web.post().uri(App.URL + "/redirect?status=" + query)
                             .header("Authorization", "key").bodyValue("text").retrieve().bodyToMono(String.class).block(),
-                            echo));
+                            webClientFollows() ? echo : null));
         });
     }
 
     public void aWriteToAnUnlistedOriginIsRefusedAlsoAfterARedirect() throws Exception {
-        for (String url : List.of(UNLISTED + "/echo", App.URL + "/redirect?status=307&to=" + UNLISTED + "/echo")) {
+        for (String url : List.of(UNLISTED + "/echo", App.URL + "/redirect?status=307&to=" + UNLISTED + "/echo")
+                .subList(0, webClientFollows() ? 2 : 1)) {
             Predicate<Throwable> namesTheFix = error -> error.toString().contains("Add " + UNLISTED + " to treaty.origins");
             expect("a rollback", () -> work.global(() -> expect("a refusal",
                     () -> web.post().uri(url).bodyValue("text").retrieve().toBodilessEntity().block(), namesTheFix)),

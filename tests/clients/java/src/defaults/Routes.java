@@ -61,7 +61,7 @@ class Routes {
         response.getWriter().print(text);
     }
 
-    @PostMapping("/redirect")
+    @RequestMapping("/redirect")
     ResponseEntity<Void> redirect(@RequestParam int status, @RequestParam URI to) {
         return ResponseEntity.status(status).location(to).build();
     }

@@ -34,6 +34,8 @@ import org.hibernate.SessionFactory;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.query.Order;
 import org.hibernate.query.Page;
+import org.hibernate.query.SelectionQuery;
+import org.springframework.beans.BeanWrapperImpl;
 import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
@@ -109,6 +111,18 @@ public final class Retries {
         }
         treaty = context.getBean(Treaty.class);
         service = context.getBean(Application.class);
+    }
+
+    /** Hibernate has keyed pages since 6.5. */
+    private static Object firstOfKeyedPage(SelectionQuery<Customer> query) {
+        if (!ClassUtils.hasMethod(Page.class, "keyedBy", Order.class)) {
+            return query.list().get(0);
+        }
+        Object page = ReflectionUtils.invokeMethod(ClassUtils.getMethod(Page.class, "keyedBy", Order.class), Page.first(1),
+                Order.asc(Customer.class, "id"));
+        Object keyed = ReflectionUtils.invokeMethod(
+                ClassUtils.getMethod(SelectionQuery.class, "getKeyedResultList", page.getClass()), query, page);
+        return new BeanWrapperImpl(keyed).getPropertyValue("resultList[0]");
     }
 
     /** Spring 7 has moved it. */
@@ -568,8 +582,7 @@ public final class Retries {
                 session -> session.byMultipleIds(Customer.class).multiLoad(List.of(id)).get(0),
                 session -> session.createQuery(byId, Customer.class).setParameter(1, id).uniqueResultOptional().orElseThrow(),
                 session -> session.createSelectionQuery(byId, Customer.class).setParameter(1, id).getSingleResult(),
-                session -> session.createSelectionQuery(byId, Customer.class).setParameter(1, id)
-                        .getKeyedResultList(Page.first(1).keyedBy(Order.asc(Customer.class, "id"))).getResultList().get(0),
+                session -> firstOfKeyedPage(session.createSelectionQuery(byId, Customer.class).setParameter(1, id)),
                 session -> {
                     try (var rows = session.createSelectionQuery(byId, Customer.class).setParameter(1, id).scroll()) {
                         rows.next();

@@ -34,7 +34,7 @@ public final class CachedItems {
 
     public static SessionFactory factory(DataSource pool) {
         var configuration = new Configuration().addAnnotatedClass(Item.class);
-        configuration.getProperties().putAll(Map.of("jakarta.persistence.nonJtaDataSource", pool,
+        configuration.getProperties().putAll(Map.of("hibernate.connection.datasource", pool,
                 "hibernate.cache.region.factory_class", new Regions()));
         return configuration.buildSessionFactory();
     }

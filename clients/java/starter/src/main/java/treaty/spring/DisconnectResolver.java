@@ -15,6 +15,9 @@ import treaty.internal.Coordinator;
  * looks the same, and the caller would then commit without this request's work.
  */
 final class DisconnectResolver implements HandlerExceptionResolver, Ordered {
+    /** Its test without logging is not static in Spring 6.1.1. */
+    private static final DisconnectedClientHelper DISCONNECTS = new DisconnectedClientHelper(DisconnectResolver.class.getName());
+
     /** Before Spring's own resolvers, so that an exception handler can still choose the status. */
     @Override
     public int getOrder() {
@@ -24,7 +27,7 @@ final class DisconnectResolver implements HandlerExceptionResolver, Ordered {
     @Override
     public ModelAndView resolveException(HttpServletRequest request, HttpServletResponse response, Object handler,
             Exception error) {
-        if (!response.isCommitted() && DisconnectedClientHelper.isClientDisconnectedException(error)) {
+        if (!response.isCommitted() && DISCONNECTS.checkAndLogClientDisconnectedException(error)) {
             Coordinator.LOG.log(Level.WARNING, "a request failed on a lost connection: " + error);
             response.setStatus(HttpServletResponse.SC_INTERNAL_SERVER_ERROR);
         }

@@ -64,7 +64,7 @@ final class RestClientPostProcessor implements BeanPostProcessor {
     }
 
     /** Uses a client that follows no redirects for the calls that carry an xid, and follows them itself. */
-    private record Follower(ClientHttpRequestFactory usual, Supplier<ClientHttpRequestFactory> direct,
+    record Follower(ClientHttpRequestFactory usual, Supplier<ClientHttpRequestFactory> direct,
             OutgoingCalls calls) implements ClientHttpRequestFactory {
         @Override
         public ClientHttpRequest createRequest(URI url, HttpMethod method) throws IOException {
@@ -73,7 +73,7 @@ final class RestClientPostProcessor implements BeanPostProcessor {
                     .createRequest(url, method);
         }
 
-        private ClientHttpResponse follow(HttpRequest first, byte[] body, ClientHttpRequestExecution execution)
+        ClientHttpResponse follow(HttpRequest first, byte[] body, ClientHttpRequestExecution execution)
                 throws IOException {
             HttpRequest request = first;
             ClientHttpResponse response = execution.execute(request, body);
@@ -85,7 +85,7 @@ final class RestClientPostProcessor implements BeanPostProcessor {
                 }
                 Map<String, String> added;
                 try (ClientHttpResponse hop = response) {
-                    added = first.getAttributes().get(OutgoingCalls.Call.class.getName()) instanceof OutgoingCalls.Call call
+                    added = TreatyInterceptor.SENDING.get() instanceof OutgoingCalls.Call call
                             ? call.redirected(hop.getStatusCode().value(),
                                     name -> TreatyInterceptor.header(hop.getHeaders(), name),
                                     request.getMethod().name(), redirect) : Map.of();

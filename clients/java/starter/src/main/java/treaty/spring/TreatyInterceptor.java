@@ -3,6 +3,8 @@ package treaty.spring;
 import java.io.IOException;
 import java.io.InputStream;
 import java.lang.System.Logger.Level;
+import java.util.ArrayList;
+import java.util.List;
 import org.springframework.http.HttpHeaders;
 import org.springframework.http.HttpRequest;
 import org.springframework.http.HttpStatusCode;
@@ -18,6 +20,9 @@ import treaty.internal.Http;
  * RestClient and RestTemplate that is a bean or comes from Spring Boot's builders. Inject it to add it to any other.
  */
 public final class TreatyInterceptor implements ClientHttpRequestInterceptor {
+    /** The call that this thread is sending, for its redirects. Spring 6.1's requests have no attributes. */
+    static final ThreadLocal<OutgoingCalls.Call> SENDING = new ThreadLocal<>();
+
     private final OutgoingCalls calls;
 
     TreatyInterceptor(OutgoingCalls calls) {
@@ -33,9 +38,11 @@ public final class TreatyInterceptor implements ClientHttpRequestInterceptor {
             return execution.execute(request, body);
         }
         call.setHeaders(request.getHeaders()::set);
-        request.getAttributes().put(OutgoingCalls.Call.class.getName(), call);
+        OutgoingCalls.Call enclosing = SENDING.get();
+        SENDING.set(call);
         ClientHttpResponse response = null;
         try {
+            Spring61Redirects.takeOver(request, calls);
             response = execution.execute(request, body);
             HttpHeaders headers = response.getHeaders();
             return call.responded(response.getStatusCode().value(), name -> header(headers, name))
@@ -46,17 +53,20 @@ public final class TreatyInterceptor implements ClientHttpRequestInterceptor {
                 response.close();
             }
             throw error;
+        } finally {
+            SENDING.set(enclosing);
         }
     }
 
     /** Avoids HttpHeaders.get(), whose parameter has another type in Spring 6 than in Spring 7. */
     static String header(HttpHeaders headers, String name) {
-        for (var header : headers.headerSet()) {
-            if (header.getKey().equalsIgnoreCase(name)) {
-                return Http.valueOf(name, header.getValue());
+        List<String> found = new ArrayList<>();
+        headers.forEach((each, values) -> {
+            if (found.isEmpty() && each.equalsIgnoreCase(name)) {
+                found.addAll(values);
             }
-        }
-        return Http.valueOf(name, null);
+        });
+        return Http.valueOf(name, found.isEmpty() ? null : found);
     }
 
     private record Watched(ClientHttpResponse response, InputStream body) implements ClientHttpResponse {

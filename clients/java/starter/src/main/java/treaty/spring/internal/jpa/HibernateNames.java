@@ -15,7 +15,7 @@ public final class HibernateNames {
             "proxy.AbstractLazyInitializer initialized setImplementation/1 getInternalIdentifier/0",
             "property.access.internal.PropertyAccessStrategyBackRefImpl UNKNOWN",
             "engine.spi.PersistenceContext addEntity/9 addUninitializedCollection/3 addInitializedDetachedCollection/2"
-                    + " reassociateProxy/2 reentrantSafeEntityEntries/0 getEntityHoldersByKey/0 forEachCollectionEntry/2",
+                    + " reassociateProxy/2 reentrantSafeEntityEntries/0 forEachCollectionEntry/2",
             "engine.spi.EntityEntry getLoadedState/0 getEntityKey/0 isExistsInDatabase/0",
             "engine.spi.CollectionEntry getLoadedPersister/0 getLoadedKey/0 getSnapshot/0",
             "collection.spi.PersistentCollection initializeEmptyCollection/1 setSnapshot/3 queuedAdditionIterator/0",
@@ -50,7 +50,9 @@ public final class HibernateNames {
     }
 
     public static List<String> missing(ClassLoader loader) {
-        return NAMES.stream().map(line -> line.split(" ")).flatMap(words -> Stream.of(words).skip(1)
+        String proxies = has(loader, "engine.internal.StatefulPersistenceContext", "proxiesByKey") // Hibernate 6.3
+                ? "engine.internal.StatefulPersistenceContext proxiesByKey" : "engine.spi.PersistenceContext getEntityHoldersByKey/0";
+        return Stream.concat(NAMES.stream(), Stream.of(proxies)).map(line -> line.split(" ")).flatMap(words -> Stream.of(words).skip(1)
                 .filter(member -> !has(loader, words[0], member)).map(member -> words[0] + "." + member)).toList();
     }
 

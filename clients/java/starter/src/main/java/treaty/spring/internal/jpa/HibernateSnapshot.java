@@ -1,6 +1,8 @@
 package treaty.spring.internal.jpa;
 
+import java.lang.reflect.Method;
 import java.util.ArrayList;
+import java.util.Collection;
 import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
@@ -9,7 +11,6 @@ import org.hibernate.CacheMode;
 import org.hibernate.Hibernate;
 import org.hibernate.Session;
 import org.hibernate.engine.spi.EntityEntry;
-import org.hibernate.engine.spi.EntityHolder;
 import org.hibernate.engine.spi.PersistenceContext;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.proxy.HibernateProxy;
@@ -17,6 +18,8 @@ import org.hibernate.proxy.LazyInitializer;
 import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.util.ClassUtils;
+import org.springframework.util.ReflectionUtils;
 import treaty.Framework;
 import treaty.Treaty;
 
@@ -27,6 +30,11 @@ import treaty.Treaty;
  * Hibernate needs them to notice a rival, such as a second checkout of one cart.
  */
 public final class HibernateSnapshot {
+    /** Both are null in Hibernate 6.3, which Spring Boot 3.2.0 has. */
+    private static final Method HOLDERS = ClassUtils.getMethodIfAvailable(PersistenceContext.class, "getEntityHoldersByKey");
+    private static final Method HELD_PROXY = HOLDERS == null ? null : ClassUtils.getMethod(ClassUtils.resolveClassName(
+            "org.hibernate.engine.spi.EntityHolder", PersistenceContext.class.getClassLoader()), "getProxy");
+
     private final SessionImplementor session;
     private final List<EntitySnapshot> entities = new ArrayList<>();
     private final List<ProxySnapshot> proxies = new ArrayList<>();
@@ -40,11 +48,9 @@ public final class HibernateSnapshot {
         for (Map.Entry<Object, EntityEntry> each : context.reentrantSafeEntityEntries()) {
             entities.add(new EntitySnapshot(session, each.getKey(), each.getValue(), unmanaged));
         }
-        if (context.getEntityHoldersByKey() != null) {
-            for (EntityHolder holder : context.getEntityHoldersByKey().values()) {
-                if (holder.getProxy() instanceof HibernateProxy proxy) {
-                    proxies.add(new ProxySnapshot(proxy, Hibernate.isInitialized(proxy)));
-                }
+        for (Object each : proxiesOf(context)) {
+            if (each instanceof HibernateProxy proxy) {
+                proxies.add(new ProxySnapshot(proxy, Hibernate.isInitialized(proxy)));
             }
         }
         context.forEachCollectionEntry((collection, entry) -> {
@@ -53,6 +59,13 @@ public final class HibernateSnapshot {
             }
         }, false);
         unmanaged.complete();
+    }
+
+    private static Collection<?> proxiesOf(PersistenceContext context) {
+        var byKey = (Map<?, ?>) (HOLDERS == null ? new DirectFieldAccessor(context).getPropertyValue("proxiesByKey")
+                : ReflectionUtils.invokeMethod(HOLDERS, context));
+        return byKey == null ? List.of() : HOLDERS == null ? byKey.values()
+                : byKey.values().stream().map(holder -> ReflectionUtils.invokeMethod(HELD_PROXY, holder)).toList();
     }
 
     /** Takes a snapshot of each session that is bound to the thread. */

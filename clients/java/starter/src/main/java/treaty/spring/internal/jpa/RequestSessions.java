@@ -18,11 +18,11 @@ import org.hibernate.LockMode;
 import org.hibernate.Session;
 import org.hibernate.engine.spi.SessionFactoryImplementor;
 import org.hibernate.engine.spi.SessionImplementor;
-import org.hibernate.query.KeyedResultList;
 import org.hibernate.query.NativeQuery;
 import org.hibernate.query.SelectionQuery;
 import org.springframework.aop.support.AopUtils;
 import org.springframework.beans.BeanUtils;
+import org.springframework.beans.BeanWrapperImpl;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.util.ClassUtils;
@@ -116,8 +116,8 @@ public final class RequestSessions {
             Object result = AopUtils.invokeJoinpointUsingReflection(target, method, arguments);
             if (READS.contains(name)) {
                 entities.read(result, lockOf(arguments));
-            } else if (name.equals("getKeyedResultList")) {
-                entities.read(((KeyedResultList<?>) result).getResultList(), lockOf(null));
+            } else if (name.equals("getKeyedResultList")) { // its type is new in Hibernate 6.5
+                entities.read(new BeanWrapperImpl(result).getPropertyValue("resultList"), lockOf(null));
             } else if (STREAMS.contains(name) && result instanceof Stream<?> rows) {
                 LockModeType lock = lockOf(null);
                 return rows.peek(row -> entities.read(row, lock));

@@ -29,6 +29,7 @@ BEGIN
 
   -- One row for each changed row, and one without images for each further or kept lock. The images
   -- are row literals; a key is the literal of the primary key, or NULL if the table has none.
+  -- make_room_for_tags() adds four more columns.
   CREATE TABLE treaty_at.change (
     xid text COLLATE "C" NOT NULL,
     local_xact xid8 NOT NULL,

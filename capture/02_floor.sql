@@ -48,7 +48,7 @@ BEGIN
   SELECT treaty_at.xact_key(pg_snapshot_xmax(seen)),
          ARRAY(SELECT treaty_at.xact_key(pg_snapshot_xip(seen))),
          (SELECT jsonb_object_agg(rel, xacts::text) FROM (
-            SELECT rel::oid, array_agg(DISTINCT local_xact) AS xacts FROM treaty_at.change
+            SELECT rel::oid, array_agg(DISTINCT local_xact ORDER BY local_xact) AS xacts FROM treaty_at.change
             WHERE pg_visible_in_snapshot(local_xact, seen) GROUP BY 1) held),
          pg_current_xact_id()::xid, pg_postmaster_start_time(), 'treaty_at.change'::regclass, new_epoch
   FROM pg_current_snapshot() seen
@@ -89,6 +89,13 @@ RETURNS TABLE (xid text, rel regclass, lock bigint, new_key text, old_image text
           BETWEEN xact AND CASE xact WHEN since THEN 9223372036854775807 ELSE xact END
     -- The newest rows are the likeliest to be alive.
     ORDER BY treaty_at.xact_key(local_xact) DESC) c
+$$;
+
+-- No local transaction before this one has a change in the table. Both arrays are sorted.
+CREATE OR REPLACE FUNCTION treaty_at.oldest_xact(target oid) RETURNS SETOF xid8 LANGUAGE sql STABLE AS $$
+  SELECT coalesce((
+    SELECT least(f.since, f.running[1], pg_catalog.btrim(pg_catalog.split_part(f.holding ->> target::text, ',', 1), '{}')::bigint)
+    FROM treaty_at.current_floor() f), 0)::text::xid8
 $$;
 
 -- A global transaction's changes. The OFFSET keeps a further condition from choosing another index.

@@ -20,7 +20,7 @@ END $$;
 -- of image(), to pay for them only once.
 CREATE OR REPLACE FUNCTION treaty_at.record(
   me text, rel regclass, op text, place tid, row_lock bigint, holds bigint[],
-  old_row record, new_row record, old_columns record, new_columns record)
+  old_row record, new_row record, old_columns record, new_columns record, tags bigint[])
 RETURNS boolean LANGUAGE plpgsql
 SET DateStyle = 'ISO, YMD' SET IntervalStyle = postgres SET TimeZone = UTC
 SET extra_float_digits = 3 SET bytea_output = hex SET lc_monetary = 'C'
@@ -30,13 +30,13 @@ BEGIN
     CASE WHEN op <> 'INSERT' THEN nullif(format('%s', old_columns), '()') END,
     CASE WHEN op <> 'DELETE' THEN nullif(format('%s', new_columns), '()') END,
     CASE WHEN op <> 'INSERT' THEN format('%s', old_row) END,
-    CASE WHEN op <> 'DELETE' THEN format('%s', new_row) END);
+    CASE WHEN op <> 'DELETE' THEN format('%s', new_row) END, tags);
 END $$;
 
--- Stores one change with its row's lock, and the further locks in `holds`.
+-- Stores one change with its row's lock, and the further locks in `holds`. `tags` is from tags_sql().
 CREATE OR REPLACE FUNCTION treaty_at.store_change(
   me text, rel regclass, place tid, row_lock bigint, holds bigint[],
-  old_key text, new_key text, old_image text, new_image text)
+  old_key text, new_key text, old_image text, new_image text, tags bigint[])
 RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
   state text := treaty_at.branch_state();
@@ -48,9 +48,9 @@ BEGIN
       ' write before the COMMIT', rel, me USING ERRCODE = 'feature_not_supported';
   END IF;
   INSERT INTO treaty_at.change
-    (xid, local_xact, changed, rel, lock, old_key, new_key, place, old_image, new_image)
+    (xid, local_xact, changed, rel, lock, old_key, new_key, place, old_image, new_image, layout, tag1, tag2, tag3)
   VALUES (me, pg_current_xact_id(), clock_timestamp(), rel, row_lock, old_key, new_key, place,
-          old_image, new_image);
+          old_image, new_image, tags[1], tags[2], tags[3], tags[4]);
   IF state = '' THEN
     -- After the INSERT; see treaty_at.drain_blockers().
     IF treaty_at.settings() ->> 'drains' IS NOT NULL THEN

@@ -192,7 +192,7 @@ BEGIN
     PERFORM treaty_at.set_internal(false);
   END IF;
   -- That also puts back a trigger of capture that was dropped. The table of a dropped index is
-  -- known only by its lock, and by the index's name in its trigger.
+  -- known only by its lock.
   PERFORM treaty_at.enrol_related(ARRAY(
     SELECT c.oid FROM pg_event_trigger_dropped_objects() d
     JOIN pg_namespace n ON n.nspname = d.address_names[1]::name
@@ -201,8 +201,7 @@ BEGIN
     UNION
     SELECT locked FROM pg_event_trigger_dropped_objects() d,
       unnest(treaty_at.locked_tables('AccessExclusiveLock', 'ShareUpdateExclusiveLock')) locked
-    WHERE d.object_type = 'index'
-      AND strpos((treaty_at.trigger_function(locked)).prosrc, quote_literal(d.object_name)) > 0));
+    WHERE d.object_type = 'index' AND (treaty_at.trigger_function(locked)).oid IS NOT NULL));
 END $$;
 
 -- A migration tool that compares whole databases drops every schema that its model lacks. CASCADE

@@ -237,7 +237,7 @@ BEGIN
     treaty_at.epoch, treaty_at.surroundings, treaty_at.compiled_probes_max, treaty_at.arguments_sql,
     treaty_at.before_statement, treaty_at.explain, treaty_at.parameter_types, treaty_at.prepare_text,
     treaty_at.explain_prepared, treaty_at.evaluate_arguments, treaty_at.signature_sql, treaty_at.prepared_types,
-    treaty_at.prepare_anew, treaty_at.lift_constants,
+    treaty_at.prepare_anew, treaty_at.lift_constants, treaty_at.plan_query, treaty_at.exact_text,
     treaty_at.plan_of, treaty_at.plan_with_values, treaty_at.disguise_parameters, treaty_at.only_compares,
     treaty_at.finds_nothing, treaty_at.without_case, treaty_at.names_parent_table,
     treaty_at.find_fitting, treaty_at.await_found, treaty_at.check_read_time, treaty_at.await_whole,
@@ -254,7 +254,7 @@ BEGIN
     treaty_at.without_strings, treaty_at.typed_name_pattern, treaty_at.write_pattern,
     treaty_at.has_meaning, treaty_at.has_meaning_now, treaty_at.planned_meaning, treaty_at.shut, treaty_at.was_shut,
     treaty_at.open_write, treaty_at.after_gate, treaty_at.count_written,
-    treaty_at.key_is_clear, treaty_at.keys_are_clear, treaty_at.fields_are_clear,
+    treaty_at.key_is_clear, treaty_at.keys_are_clear, treaty_at.fields_are_clear, treaty_at.tags_are_clear,
     -- Routines. Their source is no secret in PostgreSQL.
     treaty_at.has_routines, treaty_at.may_have_uses, treaty_at.uses_of_plan, treaty_at.used_tables,
     treaty_at.routine_entry, treaty_at.note_uses, treaty_at.await_uses, treaty_at.settle_uses,
@@ -299,6 +299,7 @@ BEGIN
   END LOOP;
   PERFORM treaty_at.configure(jsonb_build_object('format', '1.' || treaty_at.version()));
   PERFORM treaty_at.notice_routines(ARRAY(SELECT oid FROM pg_proc WHERE treaty_at.is_user_object(oid)));
+  PERFORM treaty_at.make_room_for_tags();
   PERFORM treaty_at.test_install();
   PERFORM treaty_at.turn_truncation_off();
   -- Last, because in an upgrade they block DDL and the global transactions' writes until the commit.

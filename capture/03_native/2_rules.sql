@@ -7,6 +7,7 @@
 --   U COLUMNS         the columns of the unique indexes
 --   I NAMES           those indexes
 --   S COLUMNS         one of sought_keys()
+--   T COLUMNS / LAYOUT  the tagged columns (06_tags.sql)
 --   G                 an image lacks generated columns
 --   R / LOCK          the row's lock
 --   N COLUMNS / LOCK  a rule of lock_rules() that needs a lock for NEW; n for OLD. H and h hold one.
@@ -70,6 +71,7 @@ BEGIN
   END IF;
   RETURN concat(E'\n-- Native: K', treaty_at.native_names(key), ';U', treaty_at.native_names(indexed),
     ';I', treaty_at.native_names(indexes), ';R', row_lock,
+    ';T', treaty_at.native_names(treaty_at.tagged_columns(rel)), '/ ', treaty_at.layout_of(rel),
     CASE WHEN treaty_at.row_sql(rel, 'NEW') <> 'NEW.*' THEN ';G' END,
     (SELECT string_agg(';S' || treaty_at.native_names(k), '' ORDER BY k) FROM treaty_at.sought_keys(rel) k),
     rules);

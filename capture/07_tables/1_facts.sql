@@ -62,6 +62,7 @@ BEGIN
   SELECT treaty_at.fact(kind, content), NULL::oid FROM (VALUES
     ('name', coalesce(pg_partition_root(rel), rel)::text),
     ('text', rel::text),
+    ('text', 'tags ' || treaty_at.tagged_columns(rel)::text),
     ('text', (treaty_at.undeclared_checks(rel)).code),
     ('rule', (SELECT pg_get_expr(relpartbound, oid) FROM pg_class WHERE oid = rel)),
     ('rule', concat(treaty_at.key_columns(rel), ARRAY(

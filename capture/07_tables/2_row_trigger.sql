@@ -38,7 +38,7 @@ END $$;
 -- of the trigger's time. `texts` has the key and both images, unless the branch is sealed or is a
 -- rollback. If it returns false, it has done nothing.
 CREATE OR REPLACE FUNCTION treaty_at.try_short_path(
-  me text, target regclass, new_place tid, old_lock bigint, new_lock bigint, texts text[])
+  me text, target regclass, new_place tid, old_lock bigint, new_lock bigint, texts text[], tags bigint[])
 RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
   ignored text;
@@ -52,9 +52,9 @@ BEGIN
     RETURN treaty_at.branch_state() = 'reverting ' || target::oid AND treaty_at.may_run_phase_two();
   END IF;
   INSERT INTO treaty_at.change
-    (xid, local_xact, changed, rel, place, lock, old_key, new_key, old_image, new_image)
+    (xid, local_xact, changed, rel, place, lock, old_key, new_key, old_image, new_image, layout, tag1, tag2, tag3)
   SELECT me, pg_current_xact_id(), clock_timestamp(), target, new_place, new_lock,
-         texts[1], texts[1], texts[2], texts[3]
+         texts[1], texts[1], texts[2], texts[3], tags[1], tags[2], tags[3], tags[4]
   WHERE NOT EXISTS (SELECT FROM treaty_at.change c WHERE c.lock = old_lock AND c.xid <> me);
   IF NOT FOUND THEN
     RETURN false;
@@ -68,7 +68,7 @@ END $$;
 -- The same for an INSERT. `locks` has the row's own lock, and then those that it holds, which may be NULL.
 -- `texts` has the key and the image.
 CREATE OR REPLACE FUNCTION treaty_at.try_short_insert(
-  me text, target regclass, new_place tid, needs bigint[], locks bigint[], texts text[])
+  me text, target regclass, new_place tid, needs bigint[], locks bigint[], texts text[], tags bigint[])
 RETURNS boolean LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET enable_bitmapscan = off AS $$
 DECLARE
   hold bigint;
@@ -81,9 +81,10 @@ BEGIN
     RETURN NOT FOUND;
   END IF;
   locks := array_remove(locks, NULL);
-  INSERT INTO treaty_at.change (xid, local_xact, changed, rel, lock, new_key, place, new_image)
+  INSERT INTO treaty_at.change (xid, local_xact, changed, rel, lock, new_key, place, new_image, layout, tag1, tag2, tag3)
   SELECT me, pg_current_xact_id(), clock_timestamp(), target, locks[n], texts[1],
-         CASE n WHEN 1 THEN new_place END, CASE n WHEN 1 THEN texts[2] END
+         CASE n WHEN 1 THEN new_place END, CASE n WHEN 1 THEN texts[2] END, tags[1],
+         CASE n WHEN 1 THEN tags[2] END, CASE n WHEN 1 THEN tags[3] END, CASE n WHEN 1 THEN tags[4] END
   FROM (SELECT generate_series(1, cardinality(locks))) each_lock (n)
   WHERE NOT EXISTS (SELECT FROM treaty_at.change c WHERE c.lock = ANY (needs) AND c.xid <> me);
   IF NOT FOUND THEN
@@ -155,6 +156,7 @@ DECLARE
   needs bigint[];
   deferred_needs bigint[];
   holds bigint[];
+  tags bigint[] := CASE WHEN me <> '' THEN {tags} END;
   ignored boolean := treaty_at.is_native(); -- loads the extension for the session's next statements
 BEGIN
   IF me = '' AND coalesce(nullif(current_setting('treaty.strict', true), '') <> 'off',
@@ -176,7 +178,7 @@ BEGIN
   IF TG_OP = 'UPDATE' AND unknown_locks IS NULL AND NOT {constraint_changed} THEN
     IF treaty_at.try_short_path(me, TG_RELID, NEW.ctid, {old_row_lock}, {new_row_lock},
          CASE WHEN me <> '' AND treaty_at.branch_state() IN ('', 'written')
-              THEN ARRAY[{key_text}, {old_image}, {new_image}] END) THEN
+              THEN ARRAY[{key_text}, {old_image}, {new_image}] END, tags) THEN
       RETURN NEW;
     END IF;
   ELSIF TG_OP = 'DELETE' AND treaty_at.is_deleting(TG_RELID) THEN
@@ -198,7 +200,7 @@ BEGIN
       place => CASE WHEN TG_OP <> 'DELETE' THEN NEW.ctid END,
       row_lock => CASE WHEN TG_OP <> 'DELETE' THEN {new_row_lock} END,
       old_row => {old_row}, new_row => {new_row},
-      old_columns => ROW({old_key}), new_columns => ROW({new_key}));
+      old_columns => ROW({old_key}), new_columns => ROW({new_key}), tags => tags);
   END IF;
   RETURN NEW; -- unlike NULL, a variable needs no plan
 END$sql$;
@@ -206,7 +208,7 @@ END$sql$;
     IF (CASE WHEN unknown_locks IS NULL THEN treaty_at.try_short_insert(me, TG_RELID, NEW.ctid,
           ARRAY[{needs}]::bigint[],
           CASE WHEN me <> '' THEN ARRAY[{locks}] END,
-          CASE WHEN me <> '' THEN ARRAY[{key_text}, {new_image}] END) END) THEN
+          CASE WHEN me <> '' THEN ARRAY[{key_text}, {new_image}] END, tags) END) THEN
       RETURN NEW;
     END IF;$sql$;
   one_lock CONSTANT text := $sql$,
@@ -288,6 +290,7 @@ BEGIN
     'short_insert', treaty_at.fill(short_insert,
       'needs', array_to_string(insert_needs, ', '), 'locks', array_to_string(new_row_lock || insert_holds, ', '),
       'key_text', key_text, 'new_image', new_image),
+    'tags', treaty_at.tags_sql(rel),
     'undeclared', undeclared.code,
     'apart', apart,
     'needs', needs,

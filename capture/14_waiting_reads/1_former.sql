@@ -47,10 +47,19 @@ BEGIN
     PERFORM treaty_at.protect_images();
   END IF;
   IF NOT wanted THEN
-    DROP INDEX IF EXISTS treaty_at.change_key_idx, treaty_at.change_old_key_idx;
+    DROP INDEX IF EXISTS treaty_at.change_key_idx, treaty_at.change_old_key_idx, treaty_at.change_layout_idx,
+      treaty_at.change_tag1_idx, treaty_at.change_tag2_idx, treaty_at.change_tag3_idx;
   ELSIF to_regclass('treaty_at.change_key_idx') IS NULL THEN
     CREATE INDEX change_key_idx ON treaty_at.change (hashtext(coalesce(new_key, old_key)));
     CREATE INDEX change_old_key_idx ON treaty_at.change (hashtext(old_key)) WHERE old_key <> new_key;
+  END IF;
+  IF wanted AND to_regclass('treaty_at.change_layout_idx') IS NULL THEN
+    -- Their conditions also keep the planner from using them for any other search.
+    CREATE INDEX change_layout_idx ON treaty_at.change (rel, layout)
+      WHERE layout IS NOT NULL AND (old_image IS NOT NULL OR new_image IS NOT NULL);
+    CREATE INDEX change_tag1_idx ON treaty_at.change (tag1, local_xact) WHERE tag1 IS NOT NULL;
+    CREATE INDEX change_tag2_idx ON treaty_at.change (tag2, local_xact) WHERE tag2 IS NOT NULL;
+    CREATE INDEX change_tag3_idx ON treaty_at.change (tag3, local_xact) WHERE tag3 IS NOT NULL;
   END IF;
   PERFORM treaty_at.set_internal(was_internal);
 END $$;

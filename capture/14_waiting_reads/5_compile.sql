@@ -161,10 +161,11 @@ END $$;
 
 -- A text's compiled probe, as a JSON object, or NULL if the client must use the four steps for now.
 -- `declared` has the types that the driver gives the parameters, or 0. A client reads only these members:
---   types   the oids of the parameters' types
---   plain   whether after_text() alone will do
---   gate    null, or a text that takes the place of this one and its probes (7_gate.sql)
---   by_key  whether it writes at most one row, whose lock then guards it
+--   types      the oids of the parameters' types
+--   plain      whether after_text() alone will do
+--   gate       for a plain read or a write: null, or a text that takes the place of this one and its probes (7_gate.sql)
+--   read_gate  the same for any other read
+--   by_key     whether it writes at most one row, whose lock then guards it
 --
 -- A generic plan locks tables that the statement's own plan prunes, above all partitions and children.
 -- So a text that names their parent is not planned. An inlined function can hide that name; therefore
@@ -228,7 +229,9 @@ BEGIN
     'query', query, 'constants', constants, 'statement', statement, 'surroundings', treaty_at.surroundings(),
     'epoch', epoch, 'by_key', by_key, 'searches', treaty_at.compile_lock_searches(plan, names),
     'uses', CASE WHEN treaty_at.may_have_uses(plan::text) THEN treaty_at.uses_of_plan(plan) END);
-  probe := probe || pg_catalog.jsonb_build_object('gate', treaty_at.gated_text(own_text, declared, plan, probe));
+  probe := probe || pg_catalog.jsonb_build_object(
+    CASE WHEN probe -> 'plain' = 'true' OR plan #>> '{0,Plan,Node Type}' = 'ModifyTable' THEN 'gate' ELSE 'read_gate' END,
+    treaty_at.gated_text(own_text, declared, plan, probe));
   RAISE 'compiled'; -- only a rollback releases the plan's locks
 EXCEPTION WHEN OTHERS THEN
   -- Also a busy table, row-level security, or the statement's own error, which the four steps report.

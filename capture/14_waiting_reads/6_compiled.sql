@@ -67,7 +67,7 @@ BEGIN
   IF treaty_at.is_hooked() THEN
     RETURN 'clear';
   END IF;
-  probe := compiled::jsonb - 'gate';
+  probe := compiled::jsonb - 'gate' - 'read_gate';
   arguments := treaty_at.arguments_sql(texts);
   seen := pg_catalog.pg_current_snapshot();
   is_clear := pg_catalog.current_setting('treaty.reads', true) = 'undecided';

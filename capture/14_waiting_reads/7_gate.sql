@@ -162,6 +162,33 @@ BEGIN
   RETURN FOUND;
 END $$;
 
+-- The same for the tagged column in this slot (06_tags.sql). It reads no image unless a tag fits.
+CREATE OR REPLACE FUNCTION treaty_at.tags_are_clear(target oid, own_layout bigint, slot int, fields text[])
+RETURNS boolean LANGUAGE plpgsql STABLE PARALLEL RESTRICTED SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
+DECLARE
+  me text := treaty_at.own_xid();
+  tags bigint[] := ARRAY[own_layout];
+  field text;
+BEGIN
+  IF (cardinality(fields) <= 100) IS NOT TRUE THEN
+    RETURN treaty_at.fields_are_clear(target, NULL);
+  END IF;
+  FOREACH field IN ARRAY fields LOOP
+    tags := tags || treaty_at.tag_of(field, own_layout);
+  END LOOP;
+  PERFORM FROM treaty_at.if_readable(target), treaty_at.oldest_xact(target) oldest
+  WHERE NOT EXISTS (SELECT FROM treaty_at.change WHERE rel = target AND layout < own_layout
+                      AND (old_image IS NOT NULL OR new_image IS NOT NULL) AND xid <> me)
+    AND NOT EXISTS (SELECT FROM treaty_at.change WHERE rel = target AND layout > own_layout
+                      AND (old_image IS NOT NULL OR new_image IS NOT NULL) AND xid <> me)
+    AND NOT CASE slot
+      WHEN 1 THEN EXISTS (SELECT FROM treaty_at.change WHERE tag1 = ANY (tags) AND local_xact >= oldest AND xid <> me)
+      WHEN 2 THEN EXISTS (SELECT FROM treaty_at.change WHERE tag2 = ANY (tags) AND local_xact >= oldest AND xid <> me)
+      ELSE EXISTS (SELECT FROM treaty_at.change WHERE tag3 = ANY (tags) AND local_xact >= oldest AND xid <> me) END;
+  RETURN CASE WHEN FOUND THEN true ELSE treaty_at.fields_are_clear(target, fields) END;
+END $$;
+
 -- The same for primary keys.
 CREATE OR REPLACE FUNCTION treaty_at.keys_are_clear(target oid, keys text[]) RETURNS boolean
 LANGUAGE plpgsql STABLE PARALLEL RESTRICTED SECURITY DEFINER SET search_path = pg_catalog, pg_temp

@@ -13,8 +13,11 @@ $$;
 -- The term for a scan whose rows have one of the `texts`, an array, in a column.
 CREATE OR REPLACE FUNCTION treaty_at.column_term_sql(rel regclass, name name, texts text) RETURNS text
 LANGUAGE plpgsql STABLE AS $$
+DECLARE
+  slot int := array_position(treaty_at.tagged_columns(rel), name);
 BEGIN
-  RETURN format('treaty_at.fields_are_clear(%s, %s)', rel::oid, texts);
+  RETURN CASE WHEN slot IS NULL THEN format('treaty_at.fields_are_clear(%s, %s)', rel::oid, texts)
+    ELSE format('treaty_at.tags_are_clear(%s, %L, %s, %s)', rel::oid, treaty_at.layout_of(rel), slot, texts) END;
 END $$;
 
 -- The term for a scan whose partner has constants in an indexed column, or NULL. The partner has its own term, so its
@@ -86,15 +89,15 @@ BEGIN
     term := CASE WHEN key IS NOT NULL
       THEN format('treaty_at.key_is_clear(%s, pg_catalog.format(''%%s'', ROW(%s)))', rel::oid, key)
       ELSE 'treaty_at.keys_are_clear(' || rel::oid || ', ' || treaty_at.keys_sql(rel, scan -> 'keys') || ')' END;
-    IF term IS NULL THEN -- any one of these will do, and a column that leads an index is the likeliest to
+    IF term IS NULL THEN -- any one of these will do, and a tagged column is the cheapest
       SELECT '(' || string_agg(one, ' OR ' ORDER BY rank) || ')' INTO term FROM (
         SELECT treaty_at.column_term_sql(rel, a.attname, format(
                  CASE WHEN o.is_list THEN '%s::pg_catalog.text[]' ELSE 'ARRAY[(%s)::pg_catalog.text]' END, o.operand)),
-               CASE WHEN EXISTS (SELECT FROM pg_index WHERE indrelid = rel AND indkey[0] = a.attnum) THEN 1 ELSE 3 END
+               coalesce(array_position(treaty_at.tagged_columns(rel), a.attname), 5)
         FROM pg_attribute a, treaty_at.key_operand(scan -> 'keys' ->> a.attname) o
         WHERE a.attrelid = rel AND scan -> 'keys' ? a.attname
         UNION ALL
-        SELECT treaty_at.partner_term_sql(scan, scans, names), 2 WHERE scan ->> 'partner' IS NOT NULL) t (one, rank);
+        SELECT treaty_at.partner_term_sql(scan, scans, names), 4 WHERE scan ->> 'partner' IS NOT NULL) t (one, rank);
     END IF;
     terms := terms || coalesce(term, format('treaty_at.fields_are_clear(%s, NULL)', rel::oid));
   END LOOP;
@@ -144,6 +147,7 @@ BEGIN
 END $$;
 
 -- The text with its gate, or NULL. `probe` is the rest of compile_text()'s result. It has the caller's search_path.
+-- A SELECT INTO cannot be a subquery, and so fails the PREPARE.
 CREATE OR REPLACE FUNCTION treaty_at.gated_text(statement text, declared oid[], plan jsonb, probe jsonb) RETURNS text
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -155,7 +159,8 @@ DECLARE
   gated text;
 BEGIN
   -- A planner's hint counts only at the start of its text.
-  IF probe -> 'uses' <> 'null' OR target IS NULL AND probe -> 'plain' <> 'true' OR statement LIKE '%/*+%' THEN
+  IF probe -> 'uses' <> 'null' OR statement LIKE '%/*+%'
+     OR target IS NULL AND plan @? 'strict $.** ? (@."Node Type" == "ModifyTable" || @."Node Type" == "LockRows")' THEN
     RETURN NULL;
   END IF;
   SELECT pg_catalog.jsonb_object_agg(pg_catalog.to_regclass(m[1])::oid, m[1]) INTO names
@@ -170,8 +175,9 @@ BEGIN
     RETURN NULL;
   ELSIF target IS NULL THEN -- the OFFSET keeps the text's own plan apart from the gate
     gated := pg_catalog.format(
-      E'SELECT * FROM (SELECT * FROM (%s\n) treaty_q OFFSET 0) treaty_q WHERE CASE WHEN (treaty_at.planned_meaning(%s)'
-      ' OR treaty_at.has_meaning(%2$s)) AND %s THEN true ELSE treaty_at.shut() END', statement, meaning, terms);
+      E'SELECT * FROM (SELECT * FROM (%s\n) treaty_q OFFSET 0) treaty_q WHERE CASE WHEN (%s'
+      'treaty_at.has_meaning(%s)) AND %s THEN true ELSE treaty_at.shut() END', statement,
+      CASE WHEN probe -> 'plain' = 'true' THEN 'treaty_at.planned_meaning(' || meaning || ') OR ' END, meaning, terms);
   ELSE -- a subquery runs once, even if the server rechecks a row
     gated := treaty_at.add_condition(statement, pg_catalog.format(
       '(SELECT treaty_at.open_write(%s, %s, pg_catalog.pg_current_snapshot(), %s))',

@@ -332,6 +332,37 @@ static bool find_key(struct conditions *c, const struct columns *key)
 	return true;
 }
 
+static bool find_tag(struct conditions *c, const struct rules *r)
+{
+	for (c->tag_slot = 0; c->tag_slot < r->tagged.n; c->tag_slot++) {
+		for (int i = 0; i < list_length(c->tests); i++) {
+			bool is_array;
+			Expr *value =
+				value_for(list_nth(c->tests, i),
+					  r->tagged.at[c->tag_slot], &is_array);
+
+			if (!value || is_array)
+				continue;
+			c->tagged = ExecInitExpr(value, NULL);
+			c->layout = r->layout;
+			return true;
+		}
+	}
+	return false;
+}
+
+int64 conditions_tag(struct conditions *c)
+{
+	bool is_null;
+	Datum value;
+
+	ResetExprContext(c->context);
+	value = ExecEvalExprSwitchContext(c->tagged, c->context, &is_null);
+	return is_null ? 0
+		       : tag_of(value, exprType((Node *)c->tagged->expr),
+				c->layout);
+}
+
 static bool has_right(Relation table, AclMode right)
 {
 	return pg_class_aclcheck(RelationGetRelid(table), GetUserId(), right) ==
@@ -384,6 +415,7 @@ struct conditions *conditions_new(ScanState *scan, bool takes_params)
 	if (c->tests && (c->may_test || has_right(table, ACL_INSERT)) &&
 	    (rules = rules_dup(table))) {
 		c->has_key = find_key(c, &rules->key);
+		c->has_tag = !c->has_key && c->may_test && find_tag(c, rules);
 		pfree(rules);
 	}
 	MemoryContextSwitchTo(previous);

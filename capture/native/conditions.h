@@ -19,6 +19,9 @@ struct conditions {
 	bool is_exact; /* there is a condition, and none was left out */
 	bool is_constant; /* it calls no function on a value, and has no `params` */
 	bool has_key;     /* it compares the whole primary key with values */
+	bool has_tag;     /* or else a tagged column with one value */
+	int tag_slot;
+	int64 layout;
 	Bitmapset *
 		params; /* those that the executor sets, as for a nested loop */
 
@@ -31,7 +34,7 @@ struct conditions {
 	ExprContext *context;
 	TupleTableSlot *slot;
 	int n_keys, array_key;
-	ExprState *keys[RULE_COLUMNS_MAX];
+	ExprState *keys[RULE_COLUMNS_MAX], *tagged;
 };
 
 /* An image's values, as far as the tests need them. */
@@ -52,6 +55,9 @@ bool conditions_add_join(struct conditions *c, List *clauses, int side);
 
 /* The literals of the keys, under `has_key`. False if there are too many. */
 bool conditions_keys(struct conditions *c, List **keys);
+
+/* The value's tag, under `has_tag`. Any one will do for NULL, which equals nothing. */
+int64 conditions_tag(struct conditions *c);
 
 /* In the current memory context. NULL if the image cannot be tested, and so passes. */
 struct parsed_image *conditions_parse(const struct conditions *c, Datum image);

@@ -99,6 +99,8 @@ static void keep_lock(const struct locker *l, const struct locked_table *t,
 	v[CHANGE_LOCK] = Int64GetDatum(lock);
 	v[CHANGE_PLACE] = PointerGetDatum(&t->mark->curCtid);
 	nulls[CHANGE_PLACE] = !is_exclusive;
+	for (int c = CHANGE_LAYOUT; c < CHANGE_COLUMNS; c++)
+		nulls[c] = true;
 	if (holders.has_rival || !store_kept_lock(l->q->me, v, nulls))
 		sql_call("keep_lock", l->q->estate->es_snapshot, 4,
 			 (struct sql_argument[]){

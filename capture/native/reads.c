@@ -130,6 +130,10 @@ static bool run_test(struct test *t)
 	search.is_for_newer = t->is_for_newer;
 	if (t->conditions->has_key && conditions_keys(t->conditions, &keys))
 		needs_probe = rivals_of_keys(&search, keys);
+	else if (t->conditions->has_tag)
+		needs_probe = rivals_of_tag(&search, t->conditions->layout,
+					    t->conditions->tag_slot,
+					    conditions_tag(t->conditions));
 	else
 		needs_probe = rivals_in_table(&search);
 	for (int i = 0;
@@ -256,7 +260,7 @@ static bool test_again(struct scan_watch *w)
 {
 	struct rival_search any = search_of(w, is_any_rival, NULL);
 
-	if (w->conditions->has_key) {
+	if (w->conditions->has_key || w->conditions->has_tag) {
 		if (w->n_tests == KEY_SEARCHES_BEFORE_TABLE)
 			w->is_done = !rivals_in_table(&any);
 		return !w->is_done && test_scan(w);

@@ -221,6 +221,49 @@ static void start_floor(struct own_floor *f, uint64 lowest, Snapshot snapshot,
 		note_older(f, U64FromFullTransactionId(own));
 }
 
+/* As oldest_xact(). */
+static uint64 oldest_xact(const struct rival_search *r)
+{
+	uint64 next_xid = U64FromFullTransactionId(ReadNextFullTransactionId());
+	struct floor f =
+		r->is_for_newer
+			? floor_of_snapshot(r->snapshot, next_xid)
+			: find_floor(r,
+				     &(struct own_floor){ .rel = InvalidOid });
+
+	for (int i = 0; i < f.n_older; i++)
+		f.since = Min(f.since, f.older[i]);
+	return f.since;
+}
+
+bool rivals_of_tag(const struct rival_search *r, int64 layout, int slot,
+		   int64 tag)
+{
+	SnapshotData space = { 0 };
+	Snapshot snapshot = snapshot_for(r, &space);
+	uint64 oldest = oldest_xact(r);
+	const enum store_index indexes[] = { CHANGE_BY_TAG + slot,
+					     CHANGE_BY_LAYOUT };
+	bool has_ended = false;
+
+	for (int n = 0; !has_ended && n < 2; n++) {
+		struct search s;
+
+		if (!search_begin(&s, indexes[n], snapshot, 2))
+			return rivals_in_table(r);
+		for (int i = 0; !has_ended && i < 2; i++) {
+			if (indexes[n] == CHANGE_BY_LAYOUT)
+				search_beside(&s, r->rel, layout, i);
+			else
+				search_from(&s, i ? layout : tag, oldest);
+			while (!has_ended && search_next(&s))
+				has_ended = visit_row(r, &s);
+		}
+		search_end(&s);
+	}
+	return has_ended;
+}
+
 bool rivals_in_table(const struct rival_search *r)
 {
 	uint64 next_xid = U64FromFullTransactionId(ReadNextFullTransactionId());

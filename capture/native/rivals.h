@@ -32,6 +32,10 @@ struct rival_search {
 bool rivals_in_table(const struct rival_search *search);
 bool rivals_of_keys(const struct rival_search *search, const List *keys);
 
+/* The changes with this tag, with any value in its column, or with another layout. */
+bool rivals_of_tag(const struct rival_search *search, int64 layout, int slot,
+		   int64 tag);
+
 #pragma GCC visibility pop
 
 #endif

@@ -2,6 +2,7 @@
 
 #include <catalog/pg_am.h>
 #include <catalog/pg_proc.h>
+#include <common/hashfn.h>
 #include <utils/datum.h>
 #include <utils/typcache.h>
 
@@ -192,6 +193,12 @@ static bool parse_item(char **rest, Relation table, struct rules *r)
 	case 'I':
 		parse_indexes(rest, table, r);
 		return true;
+	case 'T':
+		if (!parse_columns(rest, columns, &r->tagged) ||
+		    r->tagged.n > TAGS_MAX || **rest != '/')
+			return false;
+		r->layout = strtoll(*rest + 1, rest, 10);
+		return true;
 	case 'G':
 		r->has_generated = true;
 		return true;
@@ -338,6 +345,18 @@ bool lock_compute(const struct lock *lock, const TupleTableSlot *row,
 	}
 	*value = (int64)(lock->is_odd ? hash | 1 : hash & ~UINT64CONST(1));
 	return true;
+}
+
+int64 tag_of(Datum value, Oid type, int64 layout)
+{
+	bool is_varlena;
+	Oid output;
+	char *field;
+
+	getTypeOutputInfo(type, &output, &is_varlena);
+	field = OidOutputFunctionCall(output, value);
+	return (int64)hash_bytes_extended((unsigned char *)field,
+					  (int)strlen(field), (uint64)layout);
 }
 
 bool columns_differ(const struct columns *columns, const TupleTableSlot *old,

@@ -11,7 +11,7 @@
 
 #define ROW_TRIGGER_NAME "treaty_capture_needs_0_5"
 
-enum { RULES_MAX = 128, RULE_COLUMNS_MAX = 15 };
+enum { RULES_MAX = 128, RULE_COLUMNS_MAX = 15, TAGS_MAX = 3 };
 
 /* Indexes into a slot's values. */
 struct columns {
@@ -39,7 +39,8 @@ struct rule {
 enum image_settings { IMAGE_FIXED, IMAGE_HAS_TIMES, IMAGE_ANY };
 
 struct rules {
-	struct columns key, unique;
+	struct columns key, unique, tagged;
+	int64 layout; /* see 06_tags.sql */
 	struct lock row_lock;
 	enum image_settings settings;
 	bool has_generated;     /* so C makes no image */
@@ -60,6 +61,9 @@ struct rules *rules_dup(Relation table);
 /* The row has all its values deformed. False if one of the lock's is NULL. */
 bool lock_compute(const struct lock *lock, const TupleTableSlot *row,
 		  int64 *value);
+
+/* As treaty_at.tag_of(), for a value that is not NULL. */
+int64 tag_of(Datum value, Oid type, int64 layout);
 
 /* As changed_sql(). */
 bool columns_differ(const struct columns *columns, const TupleTableSlot *old,

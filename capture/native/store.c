@@ -6,7 +6,7 @@
 #include <catalog/index.h>
 #include <catalog/pg_am.h>
 
-enum { COLUMNS_MAX = 10, KEYS_MAX = 2, INDEXES_MAX = 16 };
+enum { COLUMNS_MAX = 14, KEYS_MAX = 2, INDEXES_MAX = 32 };
 
 static const struct {
 	const char *name;
@@ -15,7 +15,7 @@ static const struct {
 	[STORE_CHANGE] = { "change",
 			   { TEXTOID, XID8OID, TIMESTAMPTZOID, REGCLASSOID,
 			     INT8OID, TEXTOID, TEXTOID, TEXTOID, TEXTOID,
-			     TIDOID } },
+			     TIDOID, INT8OID, INT8OID, INT8OID, INT8OID } },
 	[STORE_BRANCH] = { "branch",
 			   { TEXTOID, XID8OID, INT8OID, BOOLOID,
 			     REGCLASSARRAYOID } },
@@ -51,6 +51,18 @@ static const struct {
 	[CHANGE_BY_OLD_KEY] = { STORE_CHANGE,
 				"change_old_key_idx",
 				{ INT4OID } },
+	[CHANGE_BY_LAYOUT] = { STORE_CHANGE,
+			       "change_layout_idx",
+			       { OIDOID, INT8OID } },
+	[CHANGE_BY_TAG] = { STORE_CHANGE,
+			    "change_tag1_idx",
+			    { INT8OID, XID8OID } },
+	[CHANGE_BY_TAG2] = { STORE_CHANGE,
+			     "change_tag2_idx",
+			     { INT8OID, XID8OID } },
+	[CHANGE_BY_TAG3] = { STORE_CHANGE,
+			     "change_tag3_idx",
+			     { INT8OID, XID8OID } },
 	[BRANCH_BY_XID] = { STORE_BRANCH, "branch_xid_idx", { TEXTOID } },
 	[FLOOR_BY_SINCE] = { STORE_FLOOR, "floor_since_idx", { INT8OID } },
 	[UNCOVERED_BY_TIME] = { STORE_UNCOVERED,
@@ -287,14 +299,27 @@ void search_equal(struct search *s, const Datum *values)
 	index_rescan(s->scan, keys, n_keys, NULL, 0);
 }
 
-void search_from(struct search *s, Oid rel, uint64 xact)
+void search_from(struct search *s, int64 first_key, uint64 xact)
 {
+	bool is_xid8 = s->index->rd_opcintype[1] == XID8OID;
 	ScanKeyData keys[2];
 
 	ScanKeyInit(&keys[0], 1, BTEqualStrategyNumber, F_INT8EQ,
-		    Int64GetDatum(rel));
-	ScanKeyInit(&keys[1], 2, BTGreaterEqualStrategyNumber, F_INT8GE,
-		    UInt64GetDatum(xact));
+		    Int64GetDatum(first_key));
+	ScanKeyInit(&keys[1], 2, BTGreaterEqualStrategyNumber,
+		    is_xid8 ? F_XID8GE : F_INT8GE, UInt64GetDatum(xact));
+	index_rescan(s->scan, keys, 2, NULL, 0);
+}
+
+void search_beside(struct search *s, Oid rel, int64 layout, bool is_higher)
+{
+	ScanKeyData keys[2];
+
+	ScanKeyInit(&keys[0], 1, BTEqualStrategyNumber, F_OIDEQ,
+		    ObjectIdGetDatum(rel));
+	ScanKeyInit(&keys[1], 2,
+		    is_higher ? BTGreaterStrategyNumber : BTLessStrategyNumber,
+		    is_higher ? F_INT8GT : F_INT8LT, Int64GetDatum(layout));
 	index_rescan(s->scan, keys, 2, NULL, 0);
 }
 

@@ -29,6 +29,10 @@ enum store_index {
 	CHANGE_BY_TABLE,   /* table_key() and xact_key() */
 	CHANGE_BY_KEY,     /* the hash of new_key, or else of old_key */
 	CHANGE_BY_OLD_KEY, /* the hash of an old_key that has changed */
+	CHANGE_BY_LAYOUT,  /* rel and layout, if it has an image */
+	CHANGE_BY_TAG,     /* tag1 and local_xact; the other two follow */
+	CHANGE_BY_TAG2,
+	CHANGE_BY_TAG3,
 	BRANCH_BY_XID,
 	FLOOR_BY_SINCE,
 	UNCOVERED_BY_TIME,
@@ -47,7 +51,9 @@ enum {
 	CHANGE_OLD_IMAGE,
 	CHANGE_NEW_IMAGE,
 	CHANGE_PLACE,
-	CHANGE_COLUMNS
+	CHANGE_LAYOUT,
+	CHANGE_TAG, /* three */
+	CHANGE_COLUMNS = CHANGE_TAG + 3
 };
 
 void store_init(void);
@@ -80,8 +86,11 @@ bool search_begin(struct search *s, enum store_index index, Snapshot snapshot,
 /* Starts over at the rows that equal these `n_keys` values. */
 void search_equal(struct search *s, const Datum *values);
 
-/* For CHANGE_BY_TABLE with two keys: the table's rows from this local transaction on. */
-void search_from(struct search *s, Oid rel, uint64 xact);
+/* With two keys: the rows of a table or a tag, from this local transaction on. */
+void search_from(struct search *s, int64 first_key, uint64 xact);
+
+/* For CHANGE_BY_LAYOUT: the table's rows with a higher layout, or with a lower one. */
+void search_beside(struct search *s, Oid rel, int64 layout, bool is_higher);
 
 /* Without keys: the rows in the order of ORDER BY … DESC. */
 void search_from_newest(struct search *s);

@@ -200,6 +200,34 @@ static void store_former(const struct write *w, Relation table, HeapTuple old)
 	former.marks[former.n_marks++] = w->rel;
 }
 
+/* As tags_sql(), for a write with a new row. */
+static void put_tags(const struct write *w, Datum *values, bool *nulls)
+{
+	const struct rules *r = w->rules;
+
+	values[CHANGE_LAYOUT] = Int64GetDatum(r->layout);
+	for (int i = 0; i < TAGS_MAX; i++)
+		nulls[CHANGE_TAG + i] = true;
+	for (int i = 0; i < r->tagged.n; i++) {
+		const struct columns one = { 1, { r->tagged.at[i] } };
+		int at = one.at[0];
+		const TupleTableSlot *row =
+			w->old && w->new->tts_isnull[at] ? w->old : w->new;
+		Oid type =
+			TupleDescAttr(row->tts_tupleDescriptor, at)->atttypid;
+
+		if (row->tts_isnull[at])
+			continue;
+		nulls[CHANGE_TAG + i] = false;
+		if (w->old && row == w->new && !w->old->tts_isnull[at] &&
+		    columns_differ(&one, w->old, w->new))
+			values[CHANGE_TAG + i] = values[CHANGE_LAYOUT];
+		else
+			values[CHANGE_TAG + i] = Int64GetDatum(
+				tag_of(row->tts_values[at], type, r->layout));
+	}
+}
+
 /* As store_change(), for an INSERT, or an UPDATE that leaves the key alone. */
 static void store_change(const struct write *w, Relation table, HeapTuple new)
 {
@@ -222,10 +250,12 @@ static void store_change(const struct write *w, Relation table, HeapTuple new)
 		v[CHANGE_OLD_IMAGE] = literal_of_row(w->old, NULL);
 	}
 	nulls[CHANGE_OLD_KEY] = nulls[CHANGE_OLD_IMAGE] = !w->old;
+	put_tags(w, v, nulls);
 	store_insert(STORE_CHANGE, table, v, nulls);
 
 	nulls[CHANGE_OLD_IMAGE] = nulls[CHANGE_NEW_IMAGE] = true;
-	nulls[CHANGE_PLACE] = true;
+	for (int c = CHANGE_PLACE; c < CHANGE_COLUMNS; c++)
+		nulls[c] = true;
 	for (int i = 0; i < w->n_holds; i++) {
 		v[CHANGE_TIME] = TimestampTzGetDatum(GetCurrentTimestamp());
 		v[CHANGE_LOCK] = Int64GetDatum(w->holds[i]);

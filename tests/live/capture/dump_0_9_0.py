@@ -12,9 +12,9 @@ import re
 import sys
 from pathlib import Path
 
-from capture_world import Agent, CaptureWorld, Database, Session, check, check_equal, main, output, until
+from capture_world import NATIVE, Agent, CaptureWorld, Database, Session, check, check_equal, main, output, until
 from dump_0_7_0 import check_rows, restore, upgrade
-from reads_world import agents_round
+from reads_world import agents_round, compile_text, join
 
 FIXTURE = Path(__file__).parents[2] / "fakes" / "capture_0_9_0.sql.xz"
 SCHEMA = """CREATE TABLE account (id int PRIMARY KEY, login text UNIQUE, balance int);
@@ -91,6 +91,23 @@ def check_kept_locks(db: Database) -> None:
     check_equal("the seats", rival.sql("SELECT n FROM seat ORDER BY id"), "1\n1\n2")
 
 
+def check_changes_without_tags(db: Database) -> None:
+    """A read by an indexed column finds them all the same."""
+    check_equal("the layouts", db.root.sql("SELECT DISTINCT layout FROM treaty_at.change"), "0")
+    agents_round(db)
+    reader = db.direct()
+    for login, waits in ("user1", True), ("new", True), ("kept", True), ("user2", False):
+        text = f"SELECT id FROM account WHERE login = '{login}'"
+        gate = json.loads(compile_text(join(reader), text))["gate"]
+        check("the gate searches by tag", "tags_are_clear" in gate, gate)
+        check_equal(f"whether {login} is shut out", reader.sql(f"{gate}; SELECT treaty_at.was_shut(); END") == "t", waits)
+        if NATIVE:
+            answer = join(reader, hooked=True).attempt("SET LOCAL treaty.lock_wait = 0; " + text)
+            check_equal(f"whether the hook waits for {login}", answer.state == "40001", waits)
+            reader.sql("ROLLBACK")
+    reader.close()
+
+
 def check_database(db: Database) -> None:
     shop = Session(db.w.dsn_of("shop", db.name))
     shop.fails("DELETE FROM seat", "0A000", "has no xid")
@@ -109,6 +126,7 @@ def test_an_install_keeps_the_branches_and_the_roles(w: CaptureWorld) -> None:
     said = upgrade(db)
     check("the install says what it did", "upgraded from version 5" in said, said)
     check_equal("the roles", db.root.sql(ROLES), roles)
+    check_changes_without_tags(db)
     check_database(db)
 
 

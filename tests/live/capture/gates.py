@@ -47,6 +47,9 @@ TEXTS = [
             ("DELETE FROM {} t WHERE t.name = $1 /* where */", "s"),
         ]
     ),
+    ("SELECT sum(12 / (n - 4)), max(lower(name)) FROM sale WHERE buyer = $1", ["sale"], "n"),
+    ("SELECT (SELECT sum(n) FROM sale WHERE item = i.id) FROM item i WHERE id = $1", ["sale", "item"], "n"),
+    ("SELECT id FROM item i WHERE name = $1 AND NOT EXISTS (SELECT FROM log WHERE n = i.id)", ["item", "log"], "s"),
     ("SELECT * FROM shown WHERE id = $1", ["item", "log"], "n"),
     ("SELECT * FROM part WHERE id = $1", ["part"], "n"),
     ("SELECT * FROM part_rest WHERE n = $1", ["part"], "n"),
@@ -79,12 +82,16 @@ MIGRATIONS = [
 ]
 
 
+def gate_of(probe: dict[str, Any]) -> str | None:
+    return probe.get("gate") or probe.get("read_gate")
+
+
 def gated(db: Database, text: str, types: list[str]) -> tuple[Session, dict[str, Any]]:
     """A session that has prepared the gated text as `q`."""
     session = db.direct()
     agents_round(db)
     probe: dict[str, Any] = json.loads(compile_text(join(session), text, types))
-    session.sql(f"ROLLBACK; PREPARE q ({', '.join(types)}) AS {probe['gate']}")
+    session.sql(f"ROLLBACK; PREPARE q {f'({", ".join(types)})' * bool(types)} AS {probe['gate']}")
     return session, probe
 
 
@@ -121,13 +128,13 @@ def test_random(w: CaptureWorld) -> None:
         types = [pick(("varchar", "text") if kind == "s" else ("int4", "int8")) for kind in kinds]
         probe = json.loads(compile_text(join(reader), text, types) or "{}")
         reader.sql(f"ROLLBACK; DEALLOCATE ALL; SET plan_cache_mode = {pick(('auto', 'force_generic_plan'))}")
-        if not probe.get("gate"):
-            check("the text has a gate", any(word in text for word in ("part", "0.4")), text)
+        if not gate_of(probe):
+            check("the text has a gate", "part" in text, text)
             verdicts["no gate"] += 1
             continue
         check("a partition gets no gate", "part" not in text, text)
         calls = [list(map(value, kinds)) for _ in range(8)]
-        reader.sql(f"PREPARE q ({', '.join(types)}) AS {probe['gate']}")
+        reader.sql(f"PREPARE q ({', '.join(types)}) AS {gate_of(probe)}")
         join(reader).sql(f"EXECUTE q ({', '.join(calls[0])}); ROLLBACK")  # so that DDL meets a plan
 
         table = target = pick(tables)
@@ -137,7 +144,7 @@ def test_random(w: CaptureWorld) -> None:
         if migration and "child" in migration[0]:
             target = "child"
         elif migration and "TYPE" in migration[0]:  # as a driver does if the result's type has changed
-            reader.sql(f"DEALLOCATE q; PREPARE q ({', '.join(types)}) AS {probe['gate']}")
+            reader.sql(f"DEALLOCATE q; PREPARE q ({', '.join(types)}) AS {gate_of(probe)}")
         if migration and draw.random() < 0.5:
             agents_round(db)
         reader.sql(f"PREPARE own ({', '.join(types)}) AS {text}\n; BEGIN")
@@ -156,23 +163,23 @@ def test_random(w: CaptureWorld) -> None:
             db.root.sql(ddl.format(table, column))
             agents_round(db)
             probe = json.loads(compile_text(join(reader), text, types))
-            reader.sql(f"ROLLBACK; DEALLOCATE q; PREPARE q ({', '.join(types)}) AS {probe['gate']}")
+            reader.sql(f"ROLLBACK; DEALLOCATE q; PREPARE q ({', '.join(types)}) AS {gate_of(probe)}")
 
         join(reader).sql("SET LOCAL treaty.lock_wait = 0")
         for values, expected in zip(calls, alone, strict=True):
             arguments = f"({', '.join(values)})"
-            then = "SELECT treaty_at.was_shut()" if probe["plain"] else after_gate(probe, *values)
+            then = "SELECT treaty_at.was_shut()" if text.startswith("SELECT") else after_gate(probe, *values)
             got, answer = result(f"EXECUTE q {arguments}", then)
             reader.sql("SAVEPOINT plan; SET LOCAL plan_cache_mode = force_custom_plan")
             first_probe = before(reader, f"EXECUTE own {arguments}")
             reader.sql("ROLLBACK TO plan")
             finds = result(first_probe)[0] == "40001"
-            case = text, values, migration, write, probe["gate"], got, answer
+            case = text, values, migration, write, gate_of(probe), got, answer
             if answer in ("t", "shut"):
                 check("a shut gate passes no row", isinstance(got, tuple) and got[0].endswith(" 0"), *case)
                 verdicts["shut, " + ("needed" if finds else "harmless")] += 1
             elif "40001" in (got, answer):
-                check("only an ungated write fails", migration and not probe["plain"] and finds, *case)
+                check("only an ungated write fails", migration and not text.startswith("SELECT") and finds, *case)
             else:
                 check("the probe finds no holder", not finds, *case)
                 check("the result is that without the holder", got == expected, expected, *case)
@@ -267,6 +274,35 @@ def test_a_write_without_an_xid_has_the_same_gate(w: CaptureWorld) -> None:
         writer.sql("ROLLBACK")
 
 
+def test_a_read_by_an_indexed_column_visits_no_other_holder(w: CaptureWorld) -> None:
+    db = w.database(SCHEMA + "; INSERT INTO sale SELECT n, 'old', 0, 0 FROM generate_series(1, 40) n", serve=False)
+    writes = "INSERT INTO sale VALUES ({0} + 100, 'new{0}', 0, 2)", "UPDATE sale SET n = 1 WHERE id = {0}"
+    for n in range(1, 31):
+        hold(db, (*writes, "DELETE FROM sale WHERE id = {0}")[n % 3].format(n))
+    visits = "SELECT sum(pg_stat_get_xact_tuples_returned(indexrelid)) FROM pg_index WHERE indrelid = {}"
+    visits = visits.format("'treaty_at.change'::regclass")
+
+    def check_reads(*cases: tuple[str, bool]) -> None:
+        for condition, waits in cases:
+            text = f"SELECT count(*) FROM sale WHERE {condition}"
+            reader, probe = gated(db, text, [])
+            start = int(join(reader, hooked=NATIVE).sql("SET LOCAL treaty.lock_wait = 0; " + visits))
+            answer = reader.attempt(text if NATIVE else probe["gate"])
+            check_equal(f"whether {text} waits", answer.state == "40001" if NATIVE else not answer.rows, waits)
+            check_equal(f"the changes that {text} visits", 0 if waits else int(reader.sql(visits)) - start, 0)
+            reader.close()
+
+    check_reads(("buyer = 1", False), ("name = 'new1'", False), ("buyer = 0", True), ("name = 'new3'", True))
+    for ddl in "CREATE INDEX CONCURRENTLY by_item ON sale (item)", "DROP INDEX sale_name_idx":
+        for holder in db.root.sql("SELECT DISTINCT xid FROM treaty_at.change").split():
+            undo(db, holder)
+        db.root.sql(ddl)
+        hold(db, "UPDATE sale SET item = 7 WHERE id = 1")
+        check_reads(("item = 7", True), ("item = 8", False))
+    hold(db, "UPDATE sale SET buyer = 5 WHERE id = 2")
+    check_reads(("buyer = 5", True), ("buyer = 0", True))
+
+
 def test_a_term_betrays_no_value(w: CaptureWorld) -> None:
     db = w.database(SCHEMA, serve=False)
     db.root.sql("CREATE ROLE gate_stranger LOGIN")
@@ -280,6 +316,9 @@ def test_a_term_betrays_no_value(w: CaptureWorld) -> None:
     check_equal("without a holder", (reader.sql(terms), stranger.sql(terms)), ("t|t|t|t", "f|f|f|f"))
     hold(db, "INSERT INTO item VALUES (1, 'a', 1)")
     check_equal("with one", (reader.sql(terms), stranger.sql(terms)), ("f|f|f|f", "f|f|f|f"))
+    stranger.fails("SELECT tag1 FROM treaty_at.change", "42501")
+    db.root.sql("ANALYZE treaty_at.change")
+    check_equal("the statistics", stranger.sql("SELECT attname FROM pg_stats WHERE tablename ~ '^change'"), "")
 
 
 main(globals())

@@ -186,6 +186,16 @@ groups:
             At the limit, sends to that target are refused. treatyd's log names
             it; check its consumer, relay or broker. See docs/operate/runbook.md.
 
+      - alert: TreatyStoreCheckpointFails
+        expr: max by (job, namespace) (max_over_time(treaty_store_checkpoint_failing[45s])) > 0
+        for: 75s
+        labels: {severity: page}
+        annotations:
+          summary: treatyd cannot write the tables of its store
+          description: >-
+            Transactions go on until the unwritten batches reach their limit; no
+            data is lost. The leader's log has the database's error.
+
       - alert: TreatyStoreSyncSlow
         expr: >-
           histogram_quantile(0.99, sum by (instance, le)
@@ -287,6 +297,28 @@ groups:
             No transaction can start and phase two is paused; no data is lost.
             Run `treaty group` and read each node's log for the reason that it
             cannot take over. Usually the store is unreachable.
+
+      # treatyd exits when its store fails, and its successor may work for some
+      # seconds. That would reset the timers of the two rules for an outage.
+      - alert: TreatyKeepsFailing
+        expr: >-
+          (group by (job, namespace) (max_over_time(treaty_group_leader[2m]))
+          unless on (job, namespace)
+          (treaty_group_leader == 1 unless treaty_group_failover_age_seconds > 0 < 45)
+          or
+          (group by (job, namespace, instance) (max_over_time(treaty_uptime_seconds[2m]))
+          unless on (job, namespace, instance)
+          (treaty_uptime_seconds >= 45 or max_over_time(treaty_group_leader[2m]))
+          and on (job, namespace, instance) up))
+          unless on (job, namespace) ALERTS{alertname=~"TreatyDown|TreatyGroupHasNoLeader",alertstate="firing"}
+        for: 90s
+        labels: {severity: page}
+        annotations:
+          summary: no treatyd has kept working for 45 seconds
+          description: >-
+            Each leader or restart fails again, usually because the store cannot
+            write. No data is lost. Read the last lines of each node's log, and
+            see "Store failure" in docs/operate/runbook.md.
 
       - alert: TreatyGroupIsAlone
         expr: max by (job, namespace) (treaty_group_nodes) < 2

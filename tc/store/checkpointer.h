@@ -27,6 +27,8 @@ struct checkpointer {
 	uint64_t prune_wall_ms;
 	bool prune_more; /* set by a checkpoint that left something to prune */
 	atomic_int waiting; /* threads that wait for the lock */
+	atomic_bool
+		is_retrying; /* the running checkpoint has failed, and repeats itself */
 	/* private */
 	struct window windows[2];
 	uint64_t window_ms, chores_ms;

@@ -337,6 +337,8 @@ struct store_stats store_stats(const struct store *s)
 
 	stats.keys = atomic_load(&s->keys.count);
 	stats.oldest_key_ms = atomic_load(&s->keys.oldest_ms);
+	stats.checkpoint_fails =
+		s->lookup && s->lookup->checkpointer->is_retrying;
 	return stats;
 }
 

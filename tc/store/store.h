@@ -199,6 +199,7 @@ struct store_stats {
 	uint64_t sync_us_total;
 	uint64_t keys;          /* in the key table */
 	uint64_t oldest_key_ms; /* when its first key's transaction ended */
+	bool checkpoint_fails;  /* batches still reach the log */
 };
 
 struct store_stats store_stats(const struct store *s);

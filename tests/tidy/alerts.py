@@ -55,6 +55,7 @@ GAUGES = {
     "TreatyAgentsSilent": ("treaty_agents_silent", 1),
     "TreatyDeadLetters": ("treaty_dead_letters", 1),
     "TreatyBacklogHigh": ("treaty_backlog_usage_ratio", 0.6),
+    "TreatyStoreCheckpointFails": ("treaty_store_checkpoint_failing", 1),
     "TreatyLockWaiters": ("treaty_lock_waiters", 200),
 }
 COUNTERS = {
@@ -187,15 +188,77 @@ def lasting_test():
     return unit_test("lasting faults", series) | {"promql_expr_test": [query]}
 
 
+def quick_test(name, series, minutes, *alerts):
+    """With a sample and an evaluation every 15 s. A fault begins in the fifth minute."""
+    test = unit_test(name, series, *alerts) | {"interval": "15s"}
+    test["promql_expr_test"][0]["eval_time"] = f"{minutes}m"
+    return test
+
+
+def samples(before, *cycle, once=False):
+    """Five minutes of one value, and then the cycle: again and again, or with `once` its last value."""
+    rest = [*cycle, *cycle[-1:] * 40] if once else [*cycle] * 40
+    return " ".join("stale" if value is None else str(value) for value in [before] * 20 + rest[:40])
+
+
+def failover(instance, led, *ages, once=False):
+    """An age is that of the node's failover, or "standby", "heir" after a transfer, or None while it is down."""
+    leads = (None if age is None else int(age != "standby") for age in ages)
+    series = {
+        "up": samples(1, *(int(age is not None) for age in ages), once=once),
+        "treaty_uptime_seconds": samples(900, *(age and 5 for age in ages), once=once),
+        "treaty_group_leader": samples(int(led), *leads, once=once),
+        "treaty_group_failover_age_seconds": samples(0, *(0 if isinstance(a, str) else a for a in ages), once=once),
+    }
+    return target(instance, series, 'job="treaty",namespace="shop"')
+
+
+def restarts(*uptimes, once=False):
+    up = (int(uptime is not None) for uptime in uptimes)
+    return target(
+        "solo", {"up": samples(1, *up, once=once), "treaty_uptime_seconds": samples(900, *uptimes, once=once)}
+    )
+
+
+def checkpoints(instance, *failing, once=False):
+    return target(instance, {"treaty_store_checkpoint_failing": samples(0, *failing, once=once)})
+
+
+FAILS, WAITS = "TreatyKeepsFailing", "standby"
+QUICK_SCENARIOS = [
+    ("each scrape finds a new leader", failover("a", True, WAITS, 2) | failover("b", False, 3, WAITS), 7, FAILS),
+    ("a leader now and then", failover("a", True, None, None, 1, None) | failover("b", False, WAITS, None), 7, FAILS),
+    ("each leader lasts 40 s", failover("a", True, WAITS, 10, 25, 40) | failover("b", False, WAITS), 7, FAILS),
+    ("a single treatyd keeps exiting", restarts(None, 2, 1, None, 9), 7, FAILS),
+    (
+        "one failover",
+        failover("a", True, None, WAITS, once=True) | failover("b", False, WAITS, 8, 23, 38, 53, once=True),
+        14,
+    ),
+    ("leaders resign in turn", failover("a", True, WAITS, "heir") | failover("b", False, "heir", WAITS), 14),
+    (
+        "no leader can checkpoint",
+        checkpoints("a", 1, 0, 0, 0) | checkpoints("b", 0, 0, 1, 0),
+        7,
+        "TreatyStoreCheckpointFails",
+    ),
+    ("one checkpoint fails", checkpoints("a", 1, 0, once=True), 14),
+    ("one restart", restarts(None, 5, 20, 35, 50, once=True), 14),
+    ("a single treatyd stays down", restarts(None), 14, "TreatyDown"),
+]
+
+
 def main():
     rules = {rule["alert"] for group in yaml.safe_load(RULES.read_text())["groups"] for rule in group["rules"]}
-    if untested := rules - {alert for scenario in SCENARIOS for alert in scenario[2:]}:
+    if untested := rules - {alert for scenario in SCENARIOS for alert in scenario[2:]} - {FAILS}:
         sys.exit(f"no scenario fires {sorted(untested)}")
-    with tempfile.NamedTemporaryFile("w", suffix=".yml") as file:
-        tests = [*(unit_test(*scenario) for scenario in SCENARIOS), lasting_test()]
-        json.dump({"rule_files": [str(RULES)], "tests": tests}, file)
-        file.flush()
-        sys.exit(subprocess.run(["promtool", "test", "rules", file.name], check=False).returncode)
+    slow = [*(unit_test(*scenario) for scenario in SCENARIOS), lasting_test()]
+    for interval, tests in ("1m", slow), ("15s", [quick_test(*scenario) for scenario in QUICK_SCENARIOS]):
+        with tempfile.NamedTemporaryFile("w", suffix=".yml") as file:
+            json.dump({"rule_files": [str(RULES)], "evaluation_interval": interval, "tests": tests}, file)
+            file.flush()
+            if status := subprocess.run(["promtool", "test", "rules", file.name], check=False).returncode:
+                sys.exit(status)
 
 
 if __name__ == "__main__":

@@ -115,6 +115,8 @@ enum lease_action lease_on_poll(struct lease *l, const struct lease_poll *poll)
 {
 	REQUIRE(poll->query_start_ms <= poll->now_ms);
 	track_progress(l, poll);
+	if (!poll->ours)
+		l->is_failover = poll->epoch != 0 && !poll->released;
 	return lease_on_event(l, classify_poll(l, poll));
 }
 
@@ -143,6 +145,8 @@ void lease_sent(struct lease *l, uint64_t now_ms)
 
 void lease_confirmed(struct lease *l, uint64_t sent_ms)
 {
+	if (l->confirmed_ms == NEVER)
+		l->leads_since_ms = sent_ms;
 	l->confirmed_ms = sent_ms;
 }
 

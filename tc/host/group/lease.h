@@ -97,6 +97,9 @@ struct lease {
 	uint64_t stalled_since_ms; /* when epoch or batch last changed */
 	uint64_t polled_ms;
 	uint64_t gone_ms; /* when the leader was found dead, or UINT64_MAX */
+	bool is_failover; /* the last leader did not resign */
+	uint64_t
+		leads_since_ms; /* the send time of the first confirmed batch */
 	/* Leader state: the send times of the last sent and last confirmed batch. */
 	uint64_t sent_ms;
 	uint64_t confirmed_ms; /* UINT64_MAX: none yet */

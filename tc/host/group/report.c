@@ -167,6 +167,12 @@ void watch_metrics(struct watch *w, struct buf *out)
 			   2 * w->lease.lease_ms;
 	put_gauge(out, "treaty_group_leader", lease_holds(&w->lease, now),
 		  "1 if this node is the leader and its lease is valid.");
+	put_gauge_ms(
+		out, "treaty_group_failover_age_seconds",
+		lease_holds(&w->lease, now) && w->lease.is_failover
+			? 1 + now - w->lease.leads_since_ms
+			: 0,
+		"How long this node has led, if its predecessor failed instead of resigning; else 0.");
 	put_gauge(out, "treaty_group_nodes", n_alive,
 		  "Cluster nodes seen within twice the lease time.");
 	put_gauge(out, "treaty_group_epoch",

@@ -424,6 +424,8 @@ static void put_store(struct writer *w, const struct metrics *m,
 		"fsync calls on the store's files, including checkpoints.");
 	counter_us(w, "treaty_store_syncing_seconds_total",
 		   f->store.sync_us_total, "Time spent in fsync.");
+	gauge(w, "treaty_store_checkpoint_failing", f->store.checkpoint_fails,
+	      "1 while a remote store's checkpoint fails and is retried.");
 	head(w, "treaty_loop_turn_seconds", METRIC_HISTOGRAM,
 	     "Duration of one event loop iteration.");
 	metric_put_histogram(w->out, w->name, NULL, &m->turn, SECONDS_OF_US);

@@ -233,6 +233,7 @@ static int checkpoint(struct checkpointer *base)
 		if (m->link.why == REMOTE_FENCED ||
 		    remote_link_rest(&m->link, PAUSE_MS))
 			break;
+		base->is_retrying = true;
 		if (tries++ % COMPLAIN_EVERY == 0)
 			LOG_WARN("a checkpoint of the store failed; retrying",
 				 LOG_S("error",
@@ -240,6 +241,7 @@ static int checkpoint(struct checkpointer *base)
 					       ? "out of memory"
 					       : remote_link_error(&m->link)));
 	}
+	base->is_retrying = false;
 	return rc;
 }
 

@@ -90,6 +90,26 @@ def an_unknown_error_is_waited_out():
     node.commit(xid)
 
 
+def a_failing_store_shows_in_the_metrics():
+    first, second = cluster("ab", store("failing"))
+    sql(
+        "CREATE FUNCTION failing.refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'no space'; END $$",
+        "CREATE TRIGGER refuse BEFORE INSERT ON failing.treaty_row EXECUTE FUNCTION failing.refuse()",
+    )
+    xid = first.begin()
+    until("a checkpoint fails", lambda: first.metric("treaty_store_checkpoint_failing"))
+    check("the first leader follows no failure", first.metric("treaty_group_failover_age_seconds") == 0)
+    first.kill()
+    for name in "treaty_group_failover_age_seconds", "treaty_store_checkpoint_failing":
+        until("the next leader has " + name, lambda name=name: second.metric(name))
+    sql("DROP TRIGGER refuse ON failing.treaty_row")
+    until("checkpoints work again", lambda: not second.metric("treaty_store_checkpoint_failing"))
+    second.commit(xid)
+    first.start().says("standing by")
+    until("a move", lambda: second.request("/api/v1/group/move", {"node": "a"})[0] // 100 == 2)
+    check("a transfer is no failover", leader(first).metric("treaty_group_failover_age_seconds") == 0)
+
+
 def start_pooler(mode):
     port, path = free_port(), f"{folder}/{mode}.ini"
     with open(path, "w", encoding="ascii") as file:
@@ -216,6 +236,7 @@ sql("CREATE ROLE plain LOGIN", "GRANT CREATE ON DATABASE postgres TO plain")
 run(
     a_rotated_password_needs_no_restart,
     an_unknown_error_is_waited_out,
+    a_failing_store_shows_in_the_metrics,
     a_pooler_must_keep_sessions,
     clock_skew_shortens_no_delay,
     lost_batches_are_remembered_by_the_store,

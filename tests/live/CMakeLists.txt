@@ -264,6 +264,7 @@ add_executable(xa_job script/xa_job.c)
 target_link_libraries(xa_job PRIVATE treaty_agent PkgConfig::PQ)
 live_script(xa_agent ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy> $<TARGET_FILE:xa_job>)
 live_script(proxy_deadlocks_my ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
+live_script(proxy_unconverted_my ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_roles_my ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(stalled_log ${treatyd} $<TARGET_FILE:treaty-proxy> $<TARGET_FILE:treaty-relay>)
 live_script(agents_tls ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>

@@ -72,7 +72,7 @@ add_test(NAME mysql/cli_purge
 set_tests_properties(mysql/cli_purge PROPERTIES LABELS extra TIMEOUT 600
                      ENVIRONMENT "SERVERS_MARIADB=mysql;SERVERS_POSTGRESQL=postgresql18")
 foreach(script cli_doctor proxy_ddl proxy_deadlocks_my proxy_dumps proxy_locks proxy_roles_my
-               proxy_outside proxy_stamps_my proxy_wait_keys)
+               proxy_outside proxy_stamps_my proxy_unconverted_my proxy_wait_keys)
   add_test(NAME mysql/${script}
            COMMAND ${Python3_EXECUTABLE} ${scripts}/${script}.py ${treaty_SOURCE_DIR}
                    $<TARGET_FILE:treatyd> $<TARGET_FILE:treaty_cli> $<TARGET_FILE:treaty-proxy>)

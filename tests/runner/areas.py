@@ -26,7 +26,7 @@ AREAS = {
     "sqlparse/": r"conformance/sqlite|random/(mariadb|postgresql)",
     "tc/cli/": r"live/cli_(operate|select|store)",
     "tc/cli/doctor/": r"mysql/cli_doctor",
-    "tc/cli/mysql/": r"(live|mysql)/proxy_roles_my",
+    "tc/cli/mysql/": r"(live|mysql)/proxy_roles_my|live/proxy_unconverted_my",
     "tc/console/": r"console/(code|on_call)",
     "tc/core/deadlock/": r"live/capture_deadlocks",
     "tc/door/seata/": r"live/seata_(test|hashed_keys)",

@@ -340,6 +340,39 @@ static void test_a_first_lock_outwaits_a_slow_holder(void **state)
 	}
 }
 
+/* It must run before SQLite is opened, whose waits the detector cannot see. The first attempts may
+ * precede the detector's first report. */
+static void test_a_later_lock_outwaits_a_slow_holder(void **state)
+{
+	(void)state;
+	for (kind = PG; kind < LITE; kind++) {
+		int rc = TREATY_E_CONFLICT;
+
+		open_database();
+		for (int i = 0; i < 10 && rc != TREATY_OK; i++) {
+			struct treaty_tx *outside;
+			pthread_t holder;
+
+			assert_int_equal(
+				pthread_create(&holder, NULL,
+					       commit_after_a_second_branch,
+					       hold(CREDIT)),
+				0);
+			assert_int_equal(treaty_outside(handle, &outside),
+					 TREATY_OK);
+			must_run(&app, "BEGIN");
+			must_run(&app, "UPDATE pen SET n = n + 1 WHERE id = 2");
+			rc = run(&app, "UPDATE pen SET n = n + 1 WHERE id = 1");
+			must_run(&app, rc == TREATY_OK ? "COMMIT" : "ROLLBACK");
+			assert_int_equal(treaty_release(outside), TREATY_OK);
+			assert_int_equal(pthread_join(holder, NULL), 0);
+		}
+		assert_int_equal(sql_number(eye, "SELECT sum(n) FROM pen"),
+				 2001 + 101);
+		close_database();
+	}
+}
+
 /* ---- participants ---- */
 
 static const char *participant_read;
@@ -521,6 +554,7 @@ static int stop(void **state)
 int main(void)
 {
 	static const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_a_later_lock_outwaits_a_slow_holder),
 		cmocka_unit_test(test_an_outside_write_ends_as_in_one_database),
 		cmocka_unit_test(
 			test_a_locking_read_waits_and_a_plain_one_does_not),

@@ -151,7 +151,8 @@ struct treaty_options {
 
 	/* Workers that run phase two, at most 64. 0: no thread at all. */
 	uint32_t threads; /* 2 */
-	/* How long a call waits for the coordinator's answer. */
+	/* How long a call waits for the coordinator's answer. With threads, a branch or a
+	 * lock check fails at once after it has been unreachable for longer. */
 	uint32_t request_timeout_ms; /* 10 000 */
 	/* How long a branch waits for rows that another transaction holds,
 	 * where nothing else is said. */

@@ -13,6 +13,7 @@ _TABLES = {
     "undo_log": "rollback_info",
     "undo_log_home": "coordinator",
     "undo_log_identity": "predecessor",
+    "undo_log_tables": "names",
     "treaty_undo_log": "rollback_info",
     "treaty_undo_log_home": "coordinator",
     "barrier": "barrier_id",

@@ -16,6 +16,7 @@ LANGUAGE plpgsql STABLE PARALLEL RESTRICTED AS $$
 BEGIN
   RETURN coalesce(NOT treaty_at.has_old_snapshot() AND pg_catalog.current_schemas(true)::text = schemas
                   AND pg_catalog.current_setting('standard_conforming_strings') = 'on'
+                  AND pg_catalog.current_setting('treaty.compiled_probes', true) IS DISTINCT FROM 'off'
                   AND treaty_at.epoch() = epoch, false);
 END $$;
 

@@ -74,6 +74,12 @@ LANGUAGE sql STABLE AS $$
   SELECT xid FROM treaty_at.overruled WHERE xid = ANY (xids)
 $$;
 
+-- Whether the extension has released a transaction. It takes only one whose branch is sealed.
+CREATE OR REPLACE FUNCTION treaty_at.try_native_release(me text) RETURNS boolean LANGUAGE sql AS $$
+  SELECT CASE WHEN treaty_at.is_native() THEN treaty_at.native(treaty_at.version(), 'release', me) IS NOT NULL
+              ELSE false END
+$$;
+
 -- Commits several transactions with one call, and returns those that it has released. It waits for
 -- none of them, so a slow local commit delays no other. The agent passes the rest to release().
 CREATE OR REPLACE FUNCTION treaty_at.release_many(xids text[]) RETURNS text[]
@@ -81,6 +87,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enab
 SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
   me text;
+  released text[] := '{}';
   ended text[] := '{}';
   ignored text;
 BEGIN
@@ -89,17 +96,23 @@ BEGIN
   END IF;
   -- These are the two locks of await_branches().
   FOREACH me IN ARRAY xids LOOP
-    IF pg_try_advisory_xact_lock(treaty_at.seal_lock(), hashtext(me)) THEN
+    IF treaty_at.try_native_release(me) THEN
+      released := released || me;
+    ELSIF pg_try_advisory_xact_lock(treaty_at.seal_lock(), hashtext(me)) THEN
       ended := ended || me;
     END IF;
   END LOOP;
+  IF ended = '{}' THEN
+    ignored := set_config('synchronous_commit', 'off', true); -- as in delete_locks()
+    RETURN released;
+  END IF;
   LOCK TABLE treaty_at.overruled IN ROW EXCLUSIVE MODE;
   PERFORM FROM treaty_at.marked(ended);
   IF FOUND THEN
-    RETURN '{}';
+    RETURN released;
   END IF;
   ignored := treaty_at.delete_locks(ended, lazily => true);
-  RETURN ended;
+  RETURN released || ended;
 END $$;
 
 -- Commits a transaction: its rows stay, and its images and locks go. A rollback ends with this too.
@@ -111,6 +124,10 @@ DECLARE
 BEGIN
   IF NOT treaty_at.may_run_phase_two() THEN
     PERFORM treaty_at.require_phase_two();
+  END IF;
+  IF (CASE WHEN lazily THEN treaty_at.try_native_release(me) END) THEN
+    ignored := set_config('synchronous_commit', 'off', true); -- as in delete_locks()
+    RETURN;
   END IF;
   ignored := treaty_at.await_branches(me);
   PERFORM FROM treaty_at.marked(ARRAY[me]);

@@ -2,8 +2,8 @@
 #define CAPTURE_NATIVE_BRANCH_H
 
 /*
- * The usual cases of enter(), join() and close_and_describe(). Each returns false or NULL
- * if PL/pgSQL must do the work, and has then done nothing that PL/pgSQL would not do.
+ * The usual cases of enter(), join(), close_and_describe() and release(). Each returns false
+ * or NULL if PL/pgSQL must do the work, and has then done nothing that PL/pgSQL would not do.
  */
 
 #include "capture/native/session.h"
@@ -34,6 +34,9 @@ bool branch_may_meet_rename(Snapshot snapshot);
 
 /* The body to register, or "" if the local transaction has changed no row. */
 const char *branch_seal(const char *xid);
+
+/* Only for the admin. It waits for no branch. */
+bool branch_release(const char *xid);
 
 #pragma GCC visibility pop
 

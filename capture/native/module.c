@@ -23,6 +23,8 @@ static const char *act(const char *action, const char *xid)
 		return branch_seal(xid);
 	if (!strcmp(action, "join"))
 		return branch_join(xid) ? "" : NULL;
+	if (!strcmp(action, "release"))
+		return branch_release(xid) ? "" : NULL;
 	if (!strcmp(action, "enter"))
 		return branch_enter(xid) ? "" : NULL;
 	if (!strcmp(action, "outside"))

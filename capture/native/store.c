@@ -32,6 +32,8 @@ static const struct {
 	[STORE_SERVER] = { "server",
 			   { BOOLOID, TIMESTAMPTZOID, OIDOID, NAMEOID, TEXTOID,
 			     TEXTOID, TEXTOID, TEXTOID, BOOLOID } },
+	[STORE_BYPASSED] = { "bypassed", { TEXTOID, REGCLASSOID, TEXTOID } },
+	[STORE_OVERRULED] = { "overruled", { TEXTOID, BOOLOID } },
 };
 
 /* `types` are those of the first keys. */
@@ -68,6 +70,8 @@ static const struct {
 	[UNCOVERED_BY_TIME] = { STORE_UNCOVERED,
 				"uncovered_listed_idx",
 				{ TIMESTAMPTZOID } },
+	[BYPASSED_BY_XID] = { STORE_BYPASSED, "bypassed_xid_idx", { TEXTOID } },
+	[OVERRULED_BY_XID] = { STORE_OVERRULED, "overruled_pkey", { TEXTOID } },
 };
 
 /*

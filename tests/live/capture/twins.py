@@ -293,6 +293,56 @@ def test_the_usual_cases_run_in_c(w: CaptureWorld) -> None:
         check_equal("the functions that have run", called, dict.fromkeys(names, not is_native))
 
 
+def test_a_release_is_the_same_and_only_a_usual_one_runs_in_c(w: CaptureWorld) -> None:
+    schema = "CREATE TABLE account (id int PRIMARY KEY, n int); INSERT INTO account SELECT generate_series(1, 99), 0"
+    update, sealed = "UPDATE account SET n = n + 1 WHERE id = {id}", "SELECT treaty_at.seal('{xid}'); COMMIT"
+    unsealed = "SELECT FROM treaty_at.close_branch('{xid}', 9, 9, false); COMMIT"
+    # By name: each branch's statements, and what an operator does then.
+    holders = {
+        "usual": ([[update, "INSERT INTO account VALUES (100 + {id}, 0)", sealed]], "SELECT"),
+        "two branches": ([[update, sealed]] * 2, "SELECT"),
+        "a claim": ([["DELETE FROM account WHERE id = {id}", sealed]], "SELECT"),
+        "a kept lock": ([["SELECT FROM account WHERE id = {id} FOR UPDATE", sealed]], "SELECT"),
+        "unsealed": ([[update, "SET LOCAL treaty.commit_check = cursor", "CLOSE ALL", unsealed]], "SELECT"),
+        "hung": ([[update, sealed]], "SELECT treaty_at.mark_hung('{xid}')"),
+        "overruled": ([[update, sealed]], "SELECT treaty_at.overrule('{xid}', false, false)"),
+        "uncommitted": ([[update, "SELECT treaty_at.seal('{xid}')"]], "SELECT"),
+    }
+    tables = "change", "branch", "claim", "bypassed"
+    left = "SELECT " + ", ".join(f"(SELECT count(*) FROM treaty_at.{t} WHERE xid = '{{xid}}')" for t in tables)
+    left += ", (SELECT count(*) FROM treaty_at.former WHERE writer = pg_current_xact_id())"
+    left += ", current_setting('synchronous_commit')"
+    twins = Twin(w, schema, True), Twin(w, schema, False)
+    releases = "release('{xid}', true)", "release_many('{{{xid}}}')"
+    for n, (release, name) in enumerate(((r, name) for r in releases for name in holders), 1):
+        (branches, operator), outcomes, xid = holders[name], [], next(xids)
+        for twin in twins:
+            for statements in branches:
+                join(twin.session, is_hooked=twin.is_native, xid=xid)
+                for text in statements:
+                    text = text.format(id=n, xid=xid)
+                    if " FOR " in text:
+                        check(text, twin.send(text, Outcome()))
+                    else:
+                        twin.session.sql(text)
+            stranger = Session(twin.db.dsn)
+            tries = f"SELECT treaty_at.native(treaty_at.version(), 'release', '{xid}')"
+            check_equal("another role's call of the library", stranger.sql(tries + " IS NULL"), "t")
+            stranger.close()
+            agent = twin.db.root
+            agent.sql(operator.format(xid=xid))
+            agent.sql("BEGIN; SET LOCAL synchronous_commit = on; SET LOCAL lock_timeout = '50ms'")
+            before = calls(agent, "delete_locks")
+            answer = agent.attempt("SELECT treaty_at." + release.format(xid=xid))
+            outcomes.append(answer.state or (answer.rows, agent.sql(left.format(xid=xid))))
+            if name == "usual":
+                check_equal("what is left", outcomes[-1][1], "0|0|0|0|0|off")
+                check_equal("whether C has served", calls(agent, "delete_locks") == before, twin.is_native)
+            agent.sql("COMMIT")
+            twin.session.attempt("ROLLBACK")
+        check_equal(f"{release} for {name}", *outcomes)
+
+
 def test_a_session_that_quotes_all_names(w: CaptureWorld) -> None:
     quoting = "SET LOCAL quote_all_identifiers = on"
     schema = "CREATE TABLE account (id int PRIMARY KEY, n int); INSERT INTO account VALUES (1, 1), (2, 2)"

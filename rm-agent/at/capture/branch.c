@@ -84,7 +84,7 @@ int capture_branch_seal(struct treaty_at *at, struct treaty_tx *tx,
 			"SELECT * FROM treaty_at.close_branch($1, $2, $3, true)"),
 		.params = params,
 		.n_params = 3,
-		.keep = !local_is_open(at),
+		.keep = true,
 	};
 	return OK;
 }

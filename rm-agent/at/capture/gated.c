@@ -17,7 +17,8 @@ static int compile_gate(struct treaty_at *at, struct bytes text,
 					{ VALUE_TEXT, oids } };
 	const struct db_stmt stmt = {
 		.sql = BYTES(
-			"SELECT c ->> 'gate', CASE c ->> 'plain' WHEN 'false' THEN (c - 'gate')::pg_catalog.text END"
+			"SELECT coalesce(c ->> 'gate', c ->> 'read_gate'),"
+			" CASE WHEN c ->> 'plain' = 'false' AND c ->> 'gate' IS NOT NULL THEN (c - 'gate')::pg_catalog.text END"
 			" FROM CAST(treaty_at.compile_text($1, $2::pg_catalog.text::pg_catalog.oid[]) AS pg_catalog.jsonb) c"
 			" WHERE c IS NOT NULL"),
 		.params = params,
@@ -30,8 +31,7 @@ static int compile_gate(struct treaty_at *at, struct bytes text,
 		return at_fail_db(at, rc, "planning the statement");
 	if (r.n_rows == 1) {
 		out->gate.text = db_value(&r, 0, 0).data;
-		if (out->gate.text.len > 0)
-			out->gate.compiled = db_value(&r, 0, 1).data;
+		out->gate.compiled = db_value(&r, 0, 1).data;
 		capture_gates_put(at->resource, out->key, &out->gate);
 	}
 	return OK;

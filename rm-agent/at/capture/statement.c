@@ -228,7 +228,7 @@ static int add_entry(struct treaty_at *at, struct db_stmt *stmts, size_t *n)
 			       : BYTES("SELECT " ENTER_OUTSIDE),
 		.params = params,
 		.n_params = 2,
-		.keep = !local_is_open(at),
+		.keep = true,
 	};
 	c->entry = entry;
 	c->is_marked = at->guarded.marks;
@@ -274,7 +274,7 @@ static int add_join(struct treaty_at *at, struct treaty_tx *tx,
 		.sql = BYTES("SELECT " JOIN),
 		.params = params,
 		.n_params = 5,
-		.keep = !local_is_open(at),
+		.keep = true,
 	};
 	/* If the statement fails, only ROLLBACK TO lets the transaction go on. */
 	at->local.capture.has_joined = at->local.capture.is_current = true;
@@ -398,7 +398,7 @@ static void add_wait(struct treaty_at *at, enum row_locks locks,
 		.sql = locks == ROW_LOCKS_KEY_SHARE
 			       ? BYTES("SELECT treaty_at.wait_for_locked_rows(true)::pg_catalog.text")
 			       : BYTES("SELECT treaty_at.wait_for_locked_rows(false)::pg_catalog.text"),
-		.keep = !local_is_open(at),
+		.keep = true,
 	};
 }
 

@@ -179,10 +179,10 @@ def test_a_rollback_restores_a_gated_write_and_an_error_stands(w: Any) -> None:
         check_equal("after the rollback", s.balances(), "100 100 100")
 
 
-def test_a_text_without_parameters_gets_a_gate_too(w: Any) -> None:
+def test_a_sum_without_parameters_gets_a_gate_too(w: Any) -> None:
     for s, client in each_client(w):
         s.db.root.sql(ROWS)
-        text = f"SELECT balance, {next(serials)} FROM account WHERE owner = 20"
+        text = f"SELECT sum(balance), {next(serials)} FROM account WHERE owner = 20"
         with s.scope(client, True, True):
             first = [client.attempt(text).rows for _ in range(5)][0]
             before = s.probes()
@@ -220,7 +220,9 @@ def test_a_session_that_drops_its_statements_goes_on(w: Any) -> None:
 
 def test_a_named_statement_keeps_its_gated_plan_even_after_many_others(w: Any) -> None:
     s = setup_of(w, False)
-    runs = "SELECT max(generic_plans + custom_plans) FROM pg_prepared_statements WHERE statement LIKE '%last_one%shut()%'"
+    runs = (
+        "SELECT max(generic_plans + custom_plans) FROM pg_prepared_statements WHERE statement LIKE '%last_one%shut()%'"
+    )
     for client in s.clients():
         agents_round(s.db)
         text = s.warm(client, READ, 10)

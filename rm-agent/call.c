@@ -133,6 +133,11 @@ static void wait(struct treaty *t, struct call *c)
 		hand_on(a);
 }
 
+static bool is_futile(const struct call *c)
+{
+	return c->outage_ms >= c->t->agent->options.request_timeout_ms;
+}
+
 static int no_answer(const struct call *c, const char *what, struct bytes xid,
 		     uint64_t timeout_ms)
 {
@@ -140,7 +145,7 @@ static int no_answer(const struct call *c, const char *what, struct bytes xid,
 	const char *tls;
 	int rc;
 
-	if (!c->is_futile)
+	if (!is_futile(c))
 		(void)snprintf(time, sizeof time, "within %llu ms",
 			       (unsigned long long)timeout_ms);
 	handle_lock(c->t);
@@ -186,16 +191,19 @@ int call_failed(const struct call *c, const char *what, struct bytes xid,
 			  (const char *)xid.data, treaty_error_text(c->err));
 }
 
-/* A statement that waited out a long outage would keep its connection and its row locks, until the
- * application's pool is empty. Only the agent's thread knows how long an outage has lasted. Locked. */
-static bool is_futile(const struct agent *a, const struct msg *m,
-		      uint64_t now_ms)
+/* How much of its timeout a request has lost to an outage that began before it. Statements that each
+ * waited in full would keep their connections and row locks, until the application's pool is empty.
+ * Only the agent's thread knows how long an outage has lasted. Locked. */
+static uint64_t outage_before_ms(const struct agent *a, const struct msg *m,
+				 uint64_t now_ms)
 {
-	return a->threaded &&
-	       (m->type == MSG_LOCK_CHECK || m->type == MSG_REGISTER ||
-		(m->type == MSG_WORK && m->status == BRANCH_REGISTERED)) &&
-	       session_silent_ms(a->session, now_ms) >
-		       a->options.request_timeout_ms;
+	const bool is_of_write =
+		m->type == MSG_LOCK_CHECK || m->type == MSG_REGISTER ||
+		(m->type == MSG_WORK && m->status == BRANCH_REGISTERED);
+
+	return a->threaded && is_of_write
+		       ? session_silent_ms(a->session, now_ms)
+		       : 0;
 }
 
 /* Locked. */
@@ -208,10 +216,13 @@ static void send_request(struct call *c, const struct msg *m,
 	/* A request that is written to a closed connection counts as sent. */
 	if (!t->agent->threaded)
 		loop_turn(t);
-	c->is_futile = is_futile(t->agent, m, now);
-	c->err = c->is_futile ? E_TIMEOUT
-			      : session_request(t->agent->session, m,
-						now + timeout_ms, c, now);
+	c->outage_ms = outage_before_ms(t->agent, m, now);
+	if (is_futile(c) || c->outage_ms > timeout_ms)
+		c->err = E_TIMEOUT;
+	else
+		c->err = session_request(t->agent->session, m,
+					 now + timeout_ms - c->outage_ms, c,
+					 now);
 	c->done = c->err != OK;
 	if (!c->done)
 		loop_flush(t);

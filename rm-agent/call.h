@@ -21,7 +21,8 @@ struct call {
 	struct buf body; /* what .reply borrows from */
 	struct arena arena;
 	struct msg reply;
-	bool is_futile; /* it has ended at once with E_TIMEOUT; see is_futile() */
+	uint64_t
+		outage_ms; /* the part of its timeout that had passed before it began */
 	bool handlers; /* without threads: run phase two meanwhile */
 };
 

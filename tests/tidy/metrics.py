@@ -65,6 +65,8 @@ def check_expression(where, text, metrics):
     used = set(re.findall(r"[{,]\s*(\w+)\s*(?:=~|!=|!~|=)", text))
     for by in re.findall(r"\bby \(([^)]*)\)", text):
         used |= {label.strip() for label in by.split(",")}
+    if "ALERTS{" in text:  # Prometheus's own series
+        labels |= {"alertname", "alertstate"}
     for label in used - labels:
         wrong.append("%s: no label %s in %s" % (where, label, text))
     for name in re.findall(r"(\w+)\{[^}]*\}\[|(\w+)\[", text):

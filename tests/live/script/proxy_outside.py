@@ -256,12 +256,14 @@ def a_first_statement_outwaits_a_slow_holder_and_does_not_block_it(site: Site) -
         session.run("COMMIT")
 
 
-def a_transaction_with_other_locks_waits_briefly(site: Site) -> None:
+def a_transaction_with_other_locks_waits_until_it_blocks_the_holder(site: Site) -> None:
     for mode, session in site.sessions():
         site.reset()
         xid = site.hold(CREDIT)
         session.run("BEGIN", "UPDATE account SET balance = 5 WHERE id = 2")
         answer = pool.submit(session.send, READ + " FOR UPDATE")
+        check(f"{mode}: it still waits", not wait([answer], 1.5).done)
+        site.holder.run("UPDATE account SET balance = 6 WHERE id = 2")
         check_equal(mode, answer.result(30).sqlstate, CONFLICT)
         session.run("ROLLBACK")
         w.finish(xid, "rollback")
@@ -486,7 +488,7 @@ CASES = [
     a_save_of_an_undone_value_is_a_conflict,
     a_write_notices_the_rollback_of_a_second_holder,
     a_first_statement_outwaits_a_slow_holder_and_does_not_block_it,
-    a_transaction_with_other_locks_waits_briefly,
+    a_transaction_with_other_locks_waits_until_it_blocks_the_holder,
     parameters_and_unbound_code_wait_too,
     plain_reads_and_other_rows_do_not_wait,
     a_duplicate_of_the_own_local_transaction_is_no_conflict,

@@ -66,12 +66,12 @@ TEXTS = [
         ("DELETE FROM pair WHERE id = $1 AND name = $2", ["pair"], "ns"),
     ],
 ]
+CASELESS = "CREATE COLLATION caseless (provider = icu, locale = 'und-u-ks-level2', deterministic = false);"
 # Each follows the compilation, and precedes the holder. The second text takes it back.
 MIGRATIONS = [
     ("ALTER TABLE {0} ALTER n TYPE numeric(5, 1)", "ALTER TABLE {0} ALTER n TYPE int"),
     (
-        "CREATE COLLATION caseless (provider = icu, locale = 'und-u-ks-level2', deterministic = false);"
-        "ALTER TABLE {0} ALTER name TYPE text COLLATE caseless",
+        CASELESS + "ALTER TABLE {0} ALTER name TYPE text COLLATE caseless",
         'ALTER TABLE {0} ALTER name TYPE text COLLATE "C"; DROP COLLATION caseless',
     ),
     ("CREATE TABLE child () INHERITS ({0})", "DROP TABLE child; ANALYZE {0}"),

@@ -42,6 +42,9 @@ final class DirectSession extends Session {
     private static final Pattern FAILED_WAIT = Pattern.compile("08|25|3B|40|55|57");
     /** SET CONSTRAINTS can fail on a row, as a query can. */
     private static final Pattern CHECKS = Pattern.compile("(?i)\\bCONSTRAINTS\\b");
+    /** The name of a setting that does not exist. By reading it, a join fails if it answers otherwise than expected. */
+    private static final String OTHER_JOIN = "the join has changed, so the client sends it again";
+    private static final Duration WRONG_GUESS_PAUSE = Duration.ofMinutes(1);
 
     private final String url;
     private final Savepoints savepoints = new Savepoints();
@@ -60,6 +63,10 @@ final class DirectSession extends Session {
     private Lock cursorLock = Lock.NONE;
     /** The last SET LOCAL treaty.strict that is known to hold, or null. */
     private String strictMark;
+    /** The application prepares statements here, so no pooler minds that the join and the seal are prepared too. */
+    private boolean prepares;
+    /** The probe of the statement that carries the join, if that relies on its gate. */
+    private ReadProbe leadingGate;
     /** Of the open work at the coordinator. */
     private String workKey;
     /** The local transaction has a branch. */
@@ -127,11 +134,12 @@ final class DirectSession extends Session {
         if (text.ends()) {
             return end(text, call);
         }
+        prepares |= call instanceof StatementCall own && own.statement() instanceof PreparedStatement;
         boolean autocommit = postgres.isIdle() && connection.getAutoCommit();
         Guard guard = xid != null ? Guard.FULL : guardOutside(text, repeatable, call);
         if (autocommit && guard == Guard.BY_KEY) {
             try {
-                Object result = runWrappedOnce(context, false, call);
+                Object result = runWrappedOnce(context, false, text, call, call);
                 if (!((StatementCall) call).changedNoRow(result)) {
                     return result;
                 }
@@ -142,9 +150,9 @@ final class DirectSession extends Session {
             }
         }
         if (autocommit && text.kind() == Kind.QUERY && guard != Guard.NONE) {
-            return runWrapped(context, repeatable, () -> callAndWait(text, repeatable, false, call));
+            return runWrapped(context, text, repeatable, call);
         } else if (autocommit && text.kind() == Kind.QUERY && text.changesRows()) {
-            return runWrappedOnce(context, false, call);
+            return runWrappedOnce(context, false, text, call, call);
         }
         if (text.kind() == Kind.ESCAPE && text.writes() && canGuardOutside()) {
             askCapture("SELECT treaty_at.require_hook()"); // no probe fits between the text's own transaction control
@@ -228,22 +236,23 @@ final class DirectSession extends Session {
             }
             return call.call();
         }
-        enter(context, guard == Guard.FULL, "");
-        if (guard == Guard.BY_KEY) {
-            chooseOutsideEntry();
-            probes |= !enteredOutside; // the server then decides whether an error waits
-        }
-        Object result = guard == Guard.NONE && kind == Kind.QUERY ? call.call() : withRewind(kind, text.savepoint(), () -> {
-            if (guard == Guard.NONE) {
-                return call.call();
-            } else if (guard == Guard.BY_KEY) {
-                Object byKey = awaitingCauses(text, call);
-                if (!((StatementCall) call).changedNoRow(byKey)) {
-                    return byKey;
-                }
-                enter(context, true, "");
+        Object result = enterAndRun(context, guard == Guard.FULL, "", text, call, () -> {
+            if (guard == Guard.BY_KEY) {
+                chooseOutsideEntry();
+                probes |= !enteredOutside; // the server then decides whether an error waits
             }
-            return callAndWait(text, repeatable, true, call);
+            return guard == Guard.NONE && kind == Kind.QUERY ? call.call() : withRewind(kind, text.savepoint(), () -> {
+                if (guard == Guard.NONE) {
+                    return call.call();
+                } else if (guard == Guard.BY_KEY) {
+                    Object byKey = awaitingCauses(text, call);
+                    if (!((StatementCall) call).changedNoRow(byKey)) {
+                        return byKey;
+                    }
+                    enter(context, true, "");
+                }
+                return callAndWait(text, repeatable, true, call);
+            });
         });
         boolean wrote = text.writes() && mayHaveChanged(result);
         if (context.scope().xid() == null) {
@@ -252,6 +261,51 @@ final class DirectSession extends Session {
             noteWrite(wrote);
         }
         return result;
+    }
+
+    /** Calls enter(), and takes a statement's steps. Where it can, the join shares the round trip of the first step. */
+    private Object enterAndRun(Context context, boolean waits, String begin, SqlText text,
+            Computation<Object, SQLException> code, Computation<Object, SQLException> steps) throws SQLException {
+        Hook.LastJoin last = context.scope().xid() == null ? null : hook.lastJoins().get(url);
+        if (last != null && System.nanoTime() - last.trustedAtNs() >= 0 && code instanceof StatementCall call
+                && canCarryJoin(text, call, last.answer())) {
+            // The server skips the statement unless the guess is right, so none runs without its probes.
+            call.follow(new StatementCall.Lead(begin + "SELECT CASE WHEN " + ReadProbe.CONFIRM + " <> '" + last.answer()
+                    + "' THEN pg_catalog.current_setting('" + OTHER_JOIN + "') END" + joinClause(context.scope()),
+                    context.scope().xid()));
+            noteReads(last.answer());
+            membership = Membership.JOINED;
+            local = context;
+            try {
+                return steps.call();
+            } catch (SQLException e) {
+                if (!String.valueOf(e.getMessage()).contains(OTHER_JOIN) && !isMissing(e)) {
+                    throw e;
+                }
+                hook.lastJoins().put(url, new Hook.LastJoin("", System.nanoTime() + WRONG_GUESS_PAUSE.toNanos()));
+                rollBack(); // nothing else has run in this local transaction
+                membership = Membership.NONE;
+            } finally {
+                call.follow(null);
+                leadingGate = null;
+            }
+        }
+        enter(context, waits, begin);
+        return steps.call();
+    }
+
+    /** Returns whether the call begins its local transaction, and needs no step before it if the join gives this answer. */
+    private boolean canCarryJoin(SqlText text, StatementCall call, String answer) throws SQLException {
+        if (answer.isEmpty() || !postgres.isIdle() || postgres.autosaves() || postgres.inlinesValues()
+                || !text.isSingleStatement() || text.calls() || text.lock() != Lock.NONE || text.nowait()
+                || !call.canFollowLead()) {
+            return false;
+        } else if (!answer.equals("on") || text.scans() == SqlText.Scans.NONE) {
+            return true;
+        }
+        var probe = new ReadProbe(connection, postgres, url, hook.compiledProbes(), true, call);
+        leadingGate = text.scans() == SqlText.Scans.PLAN && probe.findGate() ? probe : null;
+        return leadingGate != null;
     }
 
     private boolean hasJoined() {
@@ -338,6 +392,16 @@ final class DirectSession extends Session {
             return awaitingCauses(text, call);
         }
         boolean waits = lock != Lock.NONE;
+        if (probes && repeatable && !waits && text.scans() == SqlText.Scans.PLAN) {
+            ReadProbe gate = leadingGate != null ? leadingGate
+                    : new ReadProbe(connection, postgres, url, hook.compiledProbes(), true, call);
+            if (gate == leadingGate || gate.findGate()) {
+                Object result = awaitingCauses(text, call, gate::runGated);
+                if (afterCall(() -> gate.passedGate(result))) {
+                    return result;
+                }
+            }
+        }
         // Capture finds the locked rows, which it keeps locked under an xid, by the plan.
         boolean probed = (probes || waits && hasJoined()) && text.scans() != SqlText.Scans.NONE;
         Computation<Object, SQLException> wait = () -> {
@@ -364,9 +428,15 @@ final class DirectSession extends Session {
 
     /** Runs a statement, or with a null text the seal. Its error waits for the undecided changes that may have caused it. */
     private Object awaitingCauses(SqlText text, Computation<Object, SQLException> call) throws SQLException {
+        return awaitingCauses(text, call, call);
+    }
+
+    /** The same, if `run` stands in for the call. */
+    private Object awaitingCauses(SqlText text, Computation<Object, SQLException> call, Computation<Object, SQLException> run)
+            throws SQLException {
         long sent = System.nanoTime();
         try {
-            return call.call();
+            return run.call();
         } catch (SQLException e) {
             awaitCauses(e, text, sent, call);
             throw e;
@@ -551,14 +621,32 @@ final class DirectSession extends Session {
     }
 
     private void join(String begin, Scope scope) throws SQLException {
-        String join = "SELECT pg_catalog.set_config('treaty.probes', 'on', true)"
+        String answer = askCapture(() -> queryWithXid(begin + "SELECT " + ReadProbe.CONFIRM + joinClause(scope), scope.xid()));
+        hook.lastJoins().compute(url,
+                (key, last) -> new Hook.LastJoin(answer, last == null ? System.nanoTime() : last.trustedAtNs()));
+        noteReads(answer);
+        membership = Membership.JOINED;
+    }
+
+    private static String joinClause(Scope scope) {
+        return " FROM (SELECT pg_catalog.set_config('treaty.probes', 'on', true)"
                 + ", pg_catalog.set_config('treaty.inherits', 'on', true)"
                 + ", pg_catalog.set_config('treaty.deadlocks', 'full', true)"
-                + ", treaty_at.join('" + scope.xid() + "', seal => true)"
+                + ", treaty_at.join(?, seal => true)"
                 + (scope.queues() ? ", pg_catalog.set_config('treaty.queue', 'on', true)" : "")
-                + ", pg_catalog.set_config('treaty.keeps', 'on', true)";
-        noteReads(askCapture(begin + "SELECT " + ReadProbe.confirm(scope.xid()) + " FROM (" + join + ") joined"));
-        membership = Membership.JOINED;
+                + ", pg_catalog.set_config('treaty.keeps', 'on', true)) joined";
+    }
+
+    /** Returns the single value of a query whose only ? stands for the xid. */
+    private String queryWithXid(String sql, String xid) throws SQLException {
+        if (!prepares) {
+            return query(sql.replace("?", "'" + xid + "'"));
+        }
+        try (PreparedStatement statement = connection.prepareStatement(sql)) {
+            statement.setString(1, xid);
+            statement.execute();
+            return firstValue(statement);
+        }
     }
 
     private void noteReads(String answer) {
@@ -568,10 +656,19 @@ final class DirectSession extends Session {
 
     /** Sends a query that may be the first to find capture's schema or functions gone. */
     private String askCapture(String sql) throws SQLException {
+        return askCapture(() -> query(sql));
+    }
+
+    private static boolean isMissing(SQLException error) {
+        return ("3F000".equals(error.getSQLState()) || "42883".equals(error.getSQLState())) // no such schema or function
+                && String.valueOf(error.getMessage()).contains("treaty_at");
+    }
+
+    private String askCapture(Computation<String, SQLException> query) throws SQLException {
         try {
-            return query(sql);
+            return query.call();
         } catch (SQLException e) {
-            if ("3F000".equals(e.getSQLState()) || "42883".equals(e.getSQLState())) { // no such schema or function
+            if (isMissing(e)) {
                 hook.direct().clear();
                 throw noCapture(e);
             }
@@ -659,7 +756,7 @@ final class DirectSession extends Session {
             join("", local.scope());
         }
         savepoints.clear(); // a deferred constraint's error ends them all
-        String branch = (String) awaitingCauses(null, () -> query("SELECT treaty_at.seal('" + xid + "')"));
+        String branch = (String) awaitingCauses(null, () -> queryWithXid("SELECT treaty_at.seal(?)", xid));
         if (branch != null && ONLY_LOCKS.matcher(branch).find()) {
             registerLocks(xid, branch);
         } else if (branch != null) {
@@ -683,13 +780,13 @@ final class DirectSession extends Session {
         }
     }
 
-    private Object runWrapped(Context context, boolean repeatable, Computation<Object, SQLException> call)
+    private Object runWrapped(Context context, SqlText text, boolean repeatable, Computation<Object, SQLException> call)
             throws SQLException {
         long deadline = System.nanoTime() + REPEAT_TIME.toNanos();
         var backoff = new Backoff(5, 200);
         while (true) {
             try {
-                return runWrappedOnce(context, true, call);
+                return runWrappedOnce(context, true, text, call, () -> callAndWait(text, repeatable, false, call));
             } catch (SQLException e) {
                 if (!repeatable || !Postgres.mayRepeat(e)
                         || context.scope().queuesAfter(e) // a repeat would keep the connection
@@ -700,12 +797,11 @@ final class DirectSession extends Session {
         }
     }
 
-    private Object runWrappedOnce(Context context, boolean waits, Computation<Object, SQLException> call)
-            throws SQLException {
+    private Object runWrappedOnce(Context context, boolean waits, SqlText text, Computation<Object, SQLException> call,
+            Computation<Object, SQLException> steps) throws SQLException {
         boolean committing = false;
         try {
-            enter(context, waits, "BEGIN; ");
-            Object result = call.call();
+            Object result = enterAndRun(context, waits, "BEGIN; ", text, call, steps);
             sealAndRegister();
             committing = true;
             commit(() -> {

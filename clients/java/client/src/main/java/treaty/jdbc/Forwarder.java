@@ -33,6 +33,10 @@ abstract class Forwarder implements InvocationHandler {
     }
 
     final Object forward(Method method, Object[] arguments) throws SQLException {
+        return forward(target, method, arguments);
+    }
+
+    static Object forward(Object target, Method method, Object[] arguments) throws SQLException {
         try {
             return method.invoke(target, arguments);
         } catch (InvocationTargetException e) {

@@ -20,9 +20,13 @@ public final class Hook {
     private final boolean outsideByDefault;
     /** The version of capture's functions, if supported, by JDBC URL. A routing DataSource has several. */
     private final Map<String, Integer> direct = new ConcurrentHashMap<>();
+    private final Map<String, LastJoin> lastJoins = new ConcurrentHashMap<>();
     private final ProbeCache compiledProbes = new ProbeCache();
     private final Map<String, WritingRoutines> writingRoutines = new ConcurrentHashMap<>();
     private final AtomicBoolean warnedOfWrapper = new AtomicBoolean();
+
+    /** How the last join at a URL has answered. From `trustedAtNs` on, that serves as a guess about the next one. */
+    record LastJoin(String answer, long trustedAtNs) { }
 
     /** Marks a hooked connection, so that a second hook around it leaves it alone. */
     public interface Hooked { }
@@ -92,6 +96,10 @@ public final class Hook {
 
     Map<String, Integer> direct() {
         return direct;
+    }
+
+    Map<String, LastJoin> lastJoins() {
+        return lastJoins;
     }
 
     ProbeCache compiledProbes() {

@@ -83,7 +83,9 @@ final class HookedConnection extends Forwarder {
         switch (method.getName()) {
             case "createStatement", "prepareStatement", "prepareCall":
                 String sql = method.getName().startsWith("prepare") ? (String) arguments[0] : null;
-                return proxy(new HookedStatement((Statement) original.call(), sql), method.getReturnType());
+                var statement = (Statement) original.call();
+                Twin twin = method.getName().equals("prepareStatement") ? new Twin(inner, statement, method, arguments) : null;
+                return proxy(new HookedStatement(statement, sql, twin), method.getReturnType());
             case "getMetaData":
                 return proxy(new Child(original.call()), DatabaseMetaData.class);
             case "commit":
@@ -185,6 +187,8 @@ final class HookedConnection extends Forwarder {
     private final class HookedStatement extends Child {
         private final Statement statement;
         private final String prepared;
+        /** Null unless it is from prepareStatement(). */
+        private final Twin twin;
         private final List<String> batch = new ArrayList<>();
         private final Parameters parameters = new Parameters();
         /** The batch's statements, up to one more than a probe explains. */
@@ -195,8 +199,9 @@ final class HookedConnection extends Forwarder {
         private int firstFetchSize;
         private final Map<ResultSet, ResultSet> hookedRows = new IdentityHashMap<>();
 
-        HookedStatement(Statement statement, String prepared) {
+        HookedStatement(Statement statement, String prepared, Twin twin) {
             super(statement);
+            this.twin = twin;
             this.statement = statement;
             this.prepared = prepared;
         }
@@ -206,18 +211,19 @@ final class HookedConnection extends Forwarder {
             String name = method.getName();
             Object result;
             if (name.equals("executeBatch") || name.equals("executeLargeBatch")) {
-                result = execute(List.copyOf(batch), List.copyOf(batchQueries), false, () -> {
+                result = execute(List.copyOf(batch), false, new StatementCall(statement, List.copyOf(batchQueries), () -> {
                     batch.clear();
                     batchQueries.clear();
                     return forward(method, arguments);
-                });
+                }, twin, method, arguments));
             } else if (name.startsWith("execute")) {
                 // The error of a further fetch needs these values, and the application may have set others by then.
                 Parameters values = statement.getFetchSize() > 0 ? parameters.copy() : parameters;
-                result = execute(List.of(textOf(arguments)), List.of(queryOf(arguments, values)), true,
-                        () -> forward(method, arguments));
+                result = execute(List.of(textOf(arguments)), true, new StatementCall(statement,
+                        List.of(queryOf(arguments, values)), () -> forward(method, arguments), twin, method, arguments));
             } else {
-                result = super.call(proxy, method, arguments);
+                result = twin == null || name.equals("getConnection") ? super.call(proxy, method, arguments)
+                        : twin.forward(method, arguments);
                 parameters.note(method, arguments);
             }
             if (name.equals("addBatch") && batchQueries.size() <= ReadProbe.STATEMENTS_MAX) {
@@ -236,17 +242,16 @@ final class HookedConnection extends Forwarder {
             return result;
         }
 
-        private Object execute(List<String> sql, List<ReadProbe.Query> queries, boolean repeatable,
-                Computation<Object, SQLException> call) throws SQLException {
+        private Object execute(List<String> sql, boolean repeatable, StatementCall call) throws SQLException {
             lockWait = null;
             hookedRows.clear();
             pinned = pinned || Treaty.xid() == null && sql.stream().anyMatch(HookedConnection::mayChangeSession);
             Object result;
             try {
-                result = run(sql, repeatable, new StatementCall(statement, queries, call));
+                result = run(sql, repeatable, call);
             } catch (SQLException e) {
                 if (session != null && session.waitFailed) {
-                    discardResults(e);
+                    discardResults(call.executed(), e);
                 }
                 throw e;
             }
@@ -260,7 +265,7 @@ final class HookedConnection extends Forwarder {
             return result;
         }
 
-        private void discardResults(SQLException failure) {
+        private static void discardResults(Statement statement, SQLException failure) {
             try {
                 statement.getGeneratedKeys().close();
                 boolean hasMore = true;

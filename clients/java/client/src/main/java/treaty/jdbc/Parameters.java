@@ -140,13 +140,20 @@ final class Parameters {
 
     /** Returns false unless all parameters are set. */
     boolean applyTo(PreparedStatement statement) {
+        return applyTo(statement, 0);
+    }
+
+    /** The same for a text that has `shift` parameters before these. */
+    boolean applyTo(PreparedStatement statement, int shift) {
         try {
             for (Setter setter : setters.values()) {
                 // pgJDBC's Array has no text once it is freed, and would be sent as NULL.
                 if (setter == UNKNOWN || setter.arguments()[1] instanceof Array array && array.toString() == null) {
                     return false;
                 }
-                setter.method().invoke(statement, setter.arguments());
+                Object[] arguments = setter.arguments().clone();
+                arguments[0] = (Integer) arguments[0] + shift;
+                setter.method().invoke(statement, arguments);
             }
             return true;
         } catch (ReflectiveOperationException e) {

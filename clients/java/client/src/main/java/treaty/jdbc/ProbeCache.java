@@ -20,8 +20,11 @@ final class ProbeCache {
     /** The signature is that of {@link Parameters}. */
     record Key(String url, String role, String sql, String signature) { }
 
-    /** A result of compile_text(), with the queries that call before_text() and after_text(). */
-    record Probe(String json, boolean plain, String before, String after) { }
+    /** A result of compile_text(), with the queries that call before_text() and after_text(), and its gate or null. */
+    record Probe(String json, boolean plain, String before, String after, Gate gate) { }
+
+    /** The gated text as the driver takes it, and the query that calls after_gate(). */
+    record Gate(String sql, boolean reads, boolean hasRows, boolean byKey, String after) { }
 
     synchronized Entry entryOf(Key key) {
         Entry entry = entries.computeIfAbsent(key, absent -> new Entry());
@@ -39,6 +42,21 @@ final class ProbeCache {
         private Probe probe;
         private boolean isByKey;
         private Long askAtNs;
+        private int shutInRow;
+        private long gateAtNs;
+
+        /** Returns the probe if it has a gate to try now, and is not due to be compiled. Otherwise null. */
+        synchronized Probe gated(long nowNs) {
+            return probe != null && probe.gate() != null && nowNs - compileAtNs < 0
+                    && (shutInRow < FINDS_MAX || nowNs - gateAtNs >= 0) ? probe : null;
+        }
+
+        /** A gate that is often shut only costs time, so it pauses. */
+        synchronized void noteGate(boolean passed, long nowNs) {
+            findsInRow = passed ? 0 : findsInRow;
+            shutInRow = passed ? 0 : Math.min(shutInRow + 1, FINDS_MAX);
+            gateAtNs = nowNs + PAUSE_NS;
+        }
 
         /** Counts a use by outside code, and returns whether the text is a write by key. It asks from the second use on. */
         boolean isByKey(Computation<Boolean, SQLException> ask, long nowNs) throws SQLException {

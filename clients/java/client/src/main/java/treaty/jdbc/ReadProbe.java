@@ -5,6 +5,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.SQLException;
+import java.sql.SQLWarning;
 import java.sql.Statement;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -18,6 +19,7 @@ import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import treaty.Computation;
 import treaty.internal.Json;
+import treaty.jdbc.ProbeCache.Gate;
 import treaty.jdbc.ProbeCache.Probe;
 import treaty.jdbc.SqlText.Scans;
 
@@ -35,6 +37,22 @@ final class ReadProbe {
     private static final String DECLARED_TYPE = "coalesce(nullif(pg_catalog.pg_typeof(coalesce(?))::pg_catalog.oid, 25), 0)";
     private static final Pattern LITERAL = Pattern.compile("['$]|(?<!\\w)\\d");
     private static final Pattern CREATES = Pattern.compile("(?i)\\b(?:DECLARE|INTO)\\b");
+    private static final Pattern RETURNING = Pattern.compile("(?i)\\bRETURNING\\b");
+    private static final Pattern NUMBER = Pattern.compile("\\d+");
+    /** The state of the notice by which a gated write asks for after_gate(). */
+    private static final String STALE_GATE = "01T01";
+    private static final String HOOKED =
+            "pg_catalog.current_setting('treaty.hooked', true) = pg_catalog.current_setting('treaty.xid', true)";
+    /**
+     * Withdraws the promise of probes unless reads wait, which the join may have decided, and says whether the
+     * extension's hook is active. It follows the join in the same statement, so it costs no round trip, and holds
+     * behind PgBouncer.
+     */
+    static final String CONFIRM = "CASE WHEN pg_catalog.concat(pg_catalog.current_setting('treaty.reads', true),"
+            + " pg_catalog.current_setting('treaty.default_reads', true)) = ''"
+            + " THEN pg_catalog.concat(pg_catalog.set_config('treaty.probes', 'off', true),"
+            + " CASE WHEN " + HOOKED + " THEN ', hooked' END)"
+            + " WHEN " + HOOKED + " THEN 'on, hooked' ELSE 'on' END";
 
     private final Connection connection;
     private final Postgres postgres;
@@ -48,6 +66,9 @@ final class ReadProbe {
     private final boolean hidesLiterals;
     /** The compiled probe that must follow the call. */
     private Computation<Boolean, SQLException> afterText;
+    /** What findGate() has found. */
+    private ProbeCache.Entry gateEntry;
+    private Probe gated;
 
     /** One statement of a call. The parameters are null unless it is prepared. */
     record Query(String sql, Parameters parameters) { }
@@ -66,21 +87,7 @@ final class ReadProbe {
         timeout = call == null ? 0 : call.statement().getQueryTimeout();
     }
 
-    /**
-     * Withdraws the promise of probes unless reads wait, which the join may have decided, and says whether the
-     * extension's hook is active. It follows the join in the same statement, so it costs no round trip, and holds
-     * behind PgBouncer.
-     */
-    static String confirm(String xid) {
-        String hooked = "pg_catalog.current_setting('treaty.hooked', true) = '" + xid + "'";
-        return "CASE WHEN pg_catalog.concat(pg_catalog.current_setting('treaty.reads', true),"
-                + " pg_catalog.current_setting('treaty.default_reads', true)) = ''"
-                + " THEN pg_catalog.concat(pg_catalog.set_config('treaty.probes', 'off', true),"
-                + " CASE WHEN " + hooked + " THEN ', hooked' END)"
-                + " WHEN " + hooked + " THEN 'on, hooked' ELSE 'on' END";
-    }
-
-    /** Returns the query that takes the join's place without an xid. Its result is like that of {@link #confirm}. */
+    /** Returns the query that takes the join's place without an xid. Its result is like that of {@link #CONFIRM}. */
     static String enterOutside(String arguments) {
         return "SELECT pg_catalog.concat(CASE WHEN pg_catalog.current_setting('treaty.reads', true) <> ''"
                 + " OR treaty_at.waits_by_default(true) THEN 'on' ELSE 'off' END,"
@@ -102,6 +109,54 @@ final class ReadProbe {
 
     private SqlText classify(String sql) {
         return new SqlText(List.of(sql), true, postgres.backslashesEscape());
+    }
+
+    /** Returns whether the call, which is one statement that can run again, has a gate for runGated(). */
+    boolean findGate() throws SQLException {
+        gateEntry = call == null ? null : entryOf(call.queries().getFirst());
+        gated = gateEntry == null ? null : gateEntry.gated(System.nanoTime());
+        return gated != null && call.canReplace(gated.gate().hasRows());
+    }
+
+    Object runGated() throws SQLException {
+        return call.callAs(gated.gate().sql());
+    }
+
+    /** Returns whether that result stands. If not, the gate was shut, and the call has had no effect. */
+    boolean passedGate(Object result) throws SQLException {
+        boolean passed = true;
+        if (gated.gate().reads()) {
+            passed = !call.isEmpty(result) || !wasShut();
+        } else if (takeNotice() || !gated.gate().byKey() || call.isEmpty(result)) {
+            String answer = select(gated.gate().after(), call.queries().getFirst().parameters(), gated.json());
+            passed = !answer.equals("shut");
+            if (answer.equals("stale")) {
+                gateEntry.note(answer, System.nanoTime());
+            }
+        }
+        gateEntry.noteGate(passed, System.nanoTime());
+        return passed;
+    }
+
+    private boolean wasShut() throws SQLException {
+        try (PreparedStatement select = connection.prepareStatement("SELECT treaty_at.was_shut()::text")) {
+            select.execute();
+            return Session.firstValue(select).equals("true");
+        }
+    }
+
+    /** Returns whether the gate has left its notice. JDBC can hide that only if it is the only one. */
+    private boolean takeNotice() throws SQLException {
+        SQLWarning first = call.executed().getWarnings();
+        for (SQLWarning notice = first; notice != null; notice = notice.getNextWarning()) {
+            if (STALE_GATE.equals(notice.getSQLState())) {
+                if (first.getNextWarning() == null) {
+                    call.executed().clearWarnings();
+                }
+                return true;
+            }
+        }
+        return false;
     }
 
     /** Waits before the call. Only one that is `repeatable` gets AFTER_TEXT. */
@@ -235,8 +290,37 @@ final class ReadProbe {
         }
         // pgJDBC prepares a text anew whenever its parameters' types change, so each list of types gets its own.
         String arguments = "(texts => " + arrayOf("?::pg_catalog.text", count, "text") + ", compiled => ?) -- " + types;
-        return new Probe(json, Boolean.TRUE.equals(members.get("plain")), "SELECT treaty_at.before_text" + arguments,
-                "SELECT treaty_at.after_text" + arguments);
+        boolean plain = Boolean.TRUE.equals(members.get("plain"));
+        Gate gate = null;
+        boolean reads = plain || members.containsKey("read_gate");
+        if (members.getOrDefault("read_gate", members.get("gate")) instanceof String sql && !(count > 0 && postgres.inlinesValues())) {
+            gate = new Gate(query.parameters() == null ? sql : "/* " + types + " */ " + driverText(sql),
+                    reads, reads || RETURNING.matcher(text).find(), Boolean.TRUE.equals(members.get("by_key")),
+                    "SELECT treaty_at.after_gate" + arguments);
+        }
+        return new Probe(json, plain, "SELECT treaty_at.before_text" + arguments,
+                "SELECT treaty_at.after_text" + arguments, gate);
+    }
+
+    /** The reverse of serverText(). The driver passes on the $n by which a gate repeats a parameter. */
+    static String driverText(String sql) {
+        var text = new StringBuilder();
+        int copied = 0;
+        int count = 0;
+        for (var lexer = new SqlLexer(sql, true, false); !lexer.atEnd();) {
+            String token = lexer.next();
+            int end = Math.min(lexer.position(), sql.length());
+            var number = NUMBER.matcher(sql).region(end, sql.length());
+            if (token.equals("?")) {
+                text.append(sql, copied, end).append('?');
+                copied = end;
+            } else if (token.equals("$") && number.lookingAt() && number.group().equals(Integer.toString(count + 1))) {
+                text.append(sql, copied, end - 1).append('?');
+                copied = number.end();
+                count++;
+            }
+        }
+        return text.append(sql, copied, sql.length()).toString();
     }
 
     private static String arrayOf(String element, int count, String type) {

@@ -35,6 +35,7 @@ final class SqlText {
     private boolean accessesRows;
     private boolean writesOrLocks;
     private boolean singleChange;
+    private final boolean singleStatement;
     private boolean chains;
     private Lock lock = Lock.NONE;
     private Lock cursorLock = Lock.NONE;
@@ -103,6 +104,7 @@ final class SqlText {
         }
         plainWrite &= statements == 1;
         singleChange &= statements == 1;
+        singleStatement = statements == 1 && kind == Kind.QUERY;
         if (statements > 1 && kind.controls()) {
             kind = Kind.ESCAPE;
         }
@@ -121,6 +123,11 @@ final class SqlText {
 
     Kind kind() {
         return kind;
+    }
+
+    /** It is exactly one statement, of the kind QUERY. */
+    boolean isSingleStatement() {
+        return singleStatement;
     }
 
     boolean locksTable() {

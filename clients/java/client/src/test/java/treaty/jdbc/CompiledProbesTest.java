@@ -25,7 +25,7 @@ final class CompiledProbesTest {
     private String useAt(int... seconds) throws SQLException {
         var times = new StringJoiner(" ");
         for (int now : seconds) {
-            var probe = entryOf("text").use(() -> new ProbeCache.Probe("" + now, false, "", ""), now * SECOND_NS);
+            var probe = entryOf("text").use(() -> new ProbeCache.Probe("" + now, false, "", "", null), now * SECOND_NS);
             times.add(probe == null ? "none" : probe.json());
         }
         return times.toString();
@@ -57,6 +57,29 @@ final class CompiledProbesTest {
         assertEquals("none", useAt(74));
         entryOf("text").use(() -> null, 75 * SECOND_NS);
         assertEquals("none 80", useAt(79, 80));
+    }
+
+    @Test
+    void aGateThatIsShutThreeTimesInARowPauses() throws SQLException {
+        var entry = entryOf("text");
+        var probe = new ProbeCache.Probe("", true, "", "", new ProbeCache.Gate("", true, true, false, ""));
+        for (int use = 0; use < 3; use++) {
+            assertNull(entry.gated(0));
+            entry.use(() -> probe, 0);
+        }
+        for (boolean passed : List.of(false, false, true, false, false, false)) {
+            assertSame(probe, entry.gated(0));
+            entry.noteGate(passed, 0);
+        }
+        assertNull(entry.gated(4 * SECOND_NS));
+        assertSame(probe, entry.gated(5 * SECOND_NS));
+        assertNull(entry.gated(60 * SECOND_NS));
+    }
+
+    @Test
+    void theDriverTurnsAGatedTextBackIntoTheServers() throws SQLException {
+        String sql = "UPDATE t SET a = $1 WHERE j ? '$2 ?' AND b = $2 /* $3 */ AND f($2, $1) RETURNING a$3, $3";
+        assertEquals(sql, Parser.parseJdbcSql(ReadProbe.driverText(sql), true, true, true, false, true).get(0).nativeSql);
     }
 
     @Test

@@ -46,7 +46,9 @@ DECLARE
   explained record;
 BEGIN
   explained := treaty_at.plan_of(probe ->> 'statement', arguments);
-  RETURN CASE WHEN pg_catalog.to_jsonb(explained.types::bigint[]) = probe -> 'types' THEN explained.plan END;
+  PERFORM FROM ROWS FROM (pg_catalog.unnest(explained.types), pg_catalog.jsonb_array_elements_text(probe -> 'types')) t (is_now, was)
+  WHERE (is_now = was::oid OR ARRAY[is_now, was::oid] <@ '{20,21,23,1700}') IS NOT TRUE; -- exact numbers keep their value
+  RETURN CASE WHEN NOT FOUND THEN explained.plan END;
 EXCEPTION
   WHEN transaction_rollback OR lock_not_available OR query_canceled THEN
     RAISE '%', SQLERRM USING ERRCODE = SQLSTATE;

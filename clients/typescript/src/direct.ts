@@ -489,13 +489,13 @@ export class DirectSession {
 		await this.#prepareRewind(savepoints, kind, issued);
 		local.cursorLock = Math.max(local.cursorLock ?? Lock.NONE, text.cursorLock);
 		const lock = text.fetches ? Math.max(text.lock, local.cursorLock) : text.lock;
-		const tag = await this.#withNowait(issued, async () => {
-			const { tag, wait } = await this.#send(issued, call, lock, true);
-			if (tag !== undefined && wait) await this.#wait(wait, call);
-			return tag;
+		const { tag, isPlain } = await this.#withNowait(issued, async () => {
+			const sent = await this.#send(issued, call, lock, true);
+			if (sent.tag !== undefined && sent.wait) await this.#wait(sent.wait, call);
+			return sent;
 		});
 		if (tag !== undefined) savepoints.note(text.kind, issued.sql);
-		if (tag === undefined || xid === undefined || !(issued.writes || text.mayWrite)) return;
+		if (tag === undefined || xid === undefined || isPlain || !(issued.writes || text.mayWrite)) return;
 		try {
 			await this.#noteWrite(local, issued, issued.writes && !NO_ROW.test(tag));
 		} catch (error) {
@@ -536,7 +536,7 @@ export class DirectSession {
 		call: Call,
 		lock: number,
 		isExplicit = false,
-	): Promise<{ tag: string | undefined; wait?: Wait | undefined }> {
+	): Promise<{ tag: string | undefined; wait?: Wait | undefined; isPlain?: boolean }> {
 		const { xid, sql = '', text } = issued;
 		const send = (wait?: Wait, gate?: string) =>
 			this.#awaitingCauses(issued, () => call.send(wait, gate), { sql, call });
@@ -553,7 +553,7 @@ export class DirectSession {
 			if (tag === undefined) return { tag };
 			if (await compiled.hasPassed(/ [1-9]\d*$/.test(tag))) {
 				await call.releaseRows?.();
-				return { tag };
+				return { tag, isPlain: compiled.canFollow };
 			}
 		}
 		let readWait: string | undefined;
@@ -669,9 +669,9 @@ export class DirectSession {
 			gate: bound.canDropRows && entry.triesGate() ? probe.gate : undefined,
 			/** Follows the gated text. After false, that has had no effect. */
 			hasPassed: async (hasRows: boolean) => {
-				if (hasRows && (probe.plain || (probe.byKey && call.isGateQuiet))) return entry.noteGate('clear');
+				if (hasRows && (probe.reads || (probe.byKey && call.isGateQuiet))) return entry.noteGate('clear');
 				return entry.noteGate(
-					await (probe.plain
+					await (probe.reads
 						? this.wire.query("SELECT CASE WHEN treaty_at.was_shut() THEN 'shut' ELSE 'clear' END")
 						: this.wire.query('SELECT treaty_at.after_gate($1, $2)', [probe.json, texts])),
 				);

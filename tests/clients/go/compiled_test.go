@@ -76,7 +76,7 @@ type tapped struct {
 	query func(ctx context.Context, query string, args ...any) pgx.Row
 }
 
-// read returns the number or "conflict", and whether a compiled probe has sufficed.
+// read returns the number or "conflict", and whether a compiled probe or its gate has sufficed.
 func (d tapped) read(ctx context.Context, query string, args ...any) (result string, compiled bool) {
 	d.sent = nil
 	var n int
@@ -86,8 +86,7 @@ func (d tapped) read(ctx context.Context, query string, args ...any) (result str
 	} else if err != nil {
 		result = err.Error()
 	}
-	return result, bytes.Contains(d.sent, []byte("_text($1, ")) && !bytes.Contains(d.sent, []byte("before_read")) &&
-		!bytes.Contains(d.sent, []byte("before_statement"))
+	return result, !bytes.Contains(d.sent, []byte("before_read")) && !bytes.Contains(d.sent, []byte("before_statement"))
 }
 
 func (d tapped) expect(t *testing.T, ctx context.Context, expected, query string, args ...any) (compiled bool) {
@@ -309,11 +308,13 @@ func TestCompiledStatementsAreRepeatedWithoutWaitingForStrangers(t *testing.T) {
 	for _, name := range []string{"pgx cache_statement", "pgx cache_describe", "pgx simple_protocol", "stdlib exec", "pq no"} {
 		d := openTapped(t, name, waitingURL+impatient)
 		rolledBack(t, func(ctx context.Context) {
-			for _, query := range []string{readItem, "SELECT n / 1 FROM items WHERE id = $1"} {
+			const ungated = "/*+ a text with a hint gets no gate */ "
+			for _, query := range []string{readItem, ungated + readItem, ungated + "SELECT n / 1 FROM items WHERE id = $1"} {
 				same(t, d.repeat(t, ctx, "7", query, id), true)
 				var undo func()
 				d.before = func(request []byte) {
-					if undo == nil && bytes.Contains(request, []byte("free")) && !bytes.Contains(request, []byte("treaty_at")) {
+					isStatement := !bytes.Contains(request, []byte("treaty_at")) || bytes.Contains(request, []byte("treaty_q"))
+					if undo == nil && bytes.Contains(request, []byte("free")) && isStatement {
 						undo = holdItem(t, id)
 					} else if bytes.Contains(request, []byte("treaty_at.after_")) {
 						d.before = nil

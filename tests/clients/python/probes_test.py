@@ -44,6 +44,10 @@ PROBE_RUNS = (
     "SELECT coalesce(sum(generic_plans + custom_plans), 0) FROM pg_prepared_statements"
     " WHERE name ~ '^treaty_at_probe_'; -- after a semicolon, so that this text is never compiled"
 )
+HAS_PASSED_GATE = (
+    "SELECT 1 FROM pg_stat_activity WHERE state = 'idle in transaction' AND datname = current_database()"
+    " AND query ~ 'treaty_at[.]was_shut'"
+)
 
 
 def new_epoch() -> None:
@@ -104,7 +108,7 @@ class CompiledProbes(unittest.TestCase):
             raise Failure
 
     def read(self, db: Db, where: str, *values: Any, table: str = "typed") -> tuple[bool, bool]:
-        """Whether the read has waited, and whether it has passed after a compiled probe has run."""
+        """Whether the read has waited, and whether it has passed after a compiled probe or its gate has run."""
         sql = f"SELECT id FROM {table} WHERE {where}"
         runs, has_waited = db.execute(PROBE_RUNS).fetchall(), False
         try:
@@ -113,7 +117,7 @@ class CompiledProbes(unittest.TestCase):
             if not (treaty.is_conflict(error) and self.holder in str(error)):
                 raise
             has_waited = True
-        has_run = not has_waited and db.execute(PROBE_RUNS).fetchall() != runs
+        has_run = not has_waited and (bool(admin(HAS_PASSED_GATE)) or db.execute(PROBE_RUNS).fetchall() != runs)
         db.execute("ROLLBACK TO reading")
         return has_waited, has_run
 

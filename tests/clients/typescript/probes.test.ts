@@ -58,24 +58,30 @@ async function inTransaction<T>(work: () => Promise<T>): Promise<T> {
 	}
 }
 
-/** Returns the last use's row count or SQLSTATE, and whether the session has run a compiled probe. */
+/** Returns the last use's row count or SQLSTATE, and whether the session has run a compiled probe or passed its gate. */
 async function outcome(send: Send, read: () => PromiseLike<unknown[]>, uses = 1, setting = '') {
 	const runs = "SELECT sum(generic_plans) AS n FROM pg_prepared_statements WHERE name ~ '^treaty_at_probe'";
 	const count = async () => (await outside(() => send(runs)))[0].n;
 	const before = await count();
+	const gated =
+		"SELECT FROM pg_stat_activity WHERE state = 'idle in transaction' AND datname = current_database()" +
+		" AND query ~ 'treaty_q|treaty_at[.](was_shut|after_gate|open_write)'";
+	let hasPassedGate = false;
 	const result = await inTransaction(async () => {
 		await send('BEGIN');
 		try {
 			await send(`SET LOCAL treaty.lock_wait = 0; ${setting}`);
 			for (let use = 1; use < uses; use++) await read();
-			return (await read()).length;
+			const { length } = await read();
+			hasPassedGate = (await admin.query(gated)).rowCount === 1;
+			return length;
 		} catch (error) {
 			return (error as { code?: string }).code ?? error;
 		} finally {
 			await send('ROLLBACK');
 		}
 	});
-	return { result, compiled: (await count()) !== before };
+	return { result, compiled: hasPassedGate || (await count()) !== before };
 }
 
 async function onlyRivalWaits<T>(send: Send, read: (value: T) => PromiseLike<unknown[]>, held: T, free: T) {

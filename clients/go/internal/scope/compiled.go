@@ -40,10 +40,11 @@ type Binding struct {
 
 // compiledProbe is a result of treaty_at.compile_text().
 type compiledProbe struct {
-	Types []uint32
-	Plain bool
-	Gate  string
-	ByKey bool `json:"by_key"`
+	Types    []uint32
+	Plain    bool
+	Gate     string
+	ReadGate string `json:"read_gate"`
+	ByKey    bool   `json:"by_key"`
 
 	source       string
 	values       string // an SQL array of $2, $3…
@@ -104,6 +105,7 @@ func parseProbe(source, query string) *compiledProbe {
 	if json.Unmarshal([]byte(source), probe) != nil {
 		return nil
 	}
+	probe.Gate = cmp.Or(probe.Gate, probe.ReadGate)
 	probe.values = "ARRAY[" + listParameters("", "", 2, len(probe.Types)) + "]::pg_catalog.text[]"
 	return probe
 }
@@ -200,16 +202,18 @@ func (st *Statement) hiddenPlan(conn Conn, b Binding, asker Explainer) (any, err
 		return text, nil
 	} else if asker == nil || slices.ContainsFunc(b.Values, func(value any) bool { return !Reusable(value) }) {
 		return "", nil
-	} else if b.Inlines {
-		sql := fmt.Sprintf("SELECT treaty_at.explain(pg_catalog.format($%d, %s))", len(b.Values)+1, listParameters("", "", 1, len(b.Values)))
+	}
+	var sql string
+	if b.Inlines {
+		sql = fmt.Sprintf("SELECT treaty_at.explain(pg_catalog.format($%d, %s))", len(b.Values)+1, listParameters("", "", 1, len(b.Values)))
 		b.Values = append(slices.Clip(b.Values), asFormat(b.Query))
-		return asker.Ask(st.ctx, sql, b)
+	} else if sql, err = conn.Query(st.ctx, "SELECT treaty_at.plan_query($1)", b.Query); err != nil || sql == "" {
+		return nil, err
 	}
-	sql, err := conn.Query(st.ctx, "SELECT treaty_at.plan_query($1)", b.Query)
-	if err != nil || sql == "" {
-		return "", err
+	if plan, err := asker.Ask(st.ctx, sql, b); err != nil || plan != "" {
+		return plan, err
 	}
-	return asker.Ask(st.ctx, sql, b)
+	return nil, nil // its EXPLAIN fails too
 }
 
 // render adds the values to the arguments, and reports whether each has a sure text.

@@ -15,17 +15,19 @@ type NoticeReader interface {
 // checkGate follows a gated statement. If the gate was shut, it probes, and the hook must send the application's own text.
 func (st *Statement) checkGate(conn Conn, hasRows bool) (again bool, err error) {
 	cache, probe, answer := &st.direct.target.compiled, st.compiled, "clear"
+	reads := probe.Plain || probe.ReadGate != ""
 	notices, seesNotices := conn.(NoticeReader)
 	switch st.Gate = ""; {
-	case probe.Plain && !hasRows:
+	case reads && !hasRows:
 		answer, err = conn.Query(st.ctx, "SELECT CASE WHEN treaty_at.was_shut() THEN 'shut' ELSE 'clear' END")
-	case !probe.Plain && !(probe.ByKey && hasRows && seesNotices && !notices.HadGateNotice()):
+	case !reads && !(probe.ByKey && hasRows && seesNotices && !notices.HadGateNotice()):
 		answer, err = conn.Query(st.ctx, "SELECT treaty_at.after_gate($1, "+probe.values+")", probe.arguments...)
 	}
 	if err != nil {
 		return false, err
 	}
 	if cache.noteGate(st.key, answer, time.Now()); answer != "shut" {
+		st.mayBeFirstWrite = st.mayBeFirstWrite && !probe.Plain
 		return false, nil
 	}
 	err = st.probeCompiled(conn)

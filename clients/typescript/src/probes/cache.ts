@@ -15,9 +15,18 @@ export interface CompiledProbe {
 	plain: boolean;
 	/** The text that takes the place of the statement and its probes. */
 	gate: string | undefined;
+	/** The gate is a read's. */
+	reads: boolean;
 	/** It writes at most one row, whose lock guards it. */
 	byKey: boolean;
 }
+
+/** That result's JSON. The functions of 0.9.0 write no gate. */
+type Compiled = Pick<CompiledProbe, 'types' | 'plain'> & {
+	gate?: string | null;
+	read_gate?: string | null;
+	by_key?: boolean;
+};
 
 /** The state of one text with its declared types. */
 export class ProbeEntry {
@@ -46,9 +55,16 @@ export class ProbeEntry {
 		this.#compileAtMs = nowMs + PAUSE_MS; // other connections do not compile meanwhile
 		const json = await compile();
 		if (json === null) return (this.#probe = undefined);
-		const { types, plain, gate, by_key } = JSON.parse(json) as CompiledProbe & { by_key?: boolean };
+		const { types, plain, gate, read_gate, by_key } = JSON.parse(json) as Compiled;
 		this.#compileAtMs = nowMs + LIFE_MS;
-		return (this.#probe = { json, types, plain, gate: gate ?? undefined, byKey: by_key === true });
+		return (this.#probe = {
+			json,
+			types,
+			plain,
+			gate: gate ?? read_gate ?? undefined,
+			reads: plain || !!read_gate,
+			byKey: by_key === true,
+		});
 	}
 
 	/** A gate that is often shut only costs time, so it pauses. */

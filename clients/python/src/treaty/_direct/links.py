@@ -61,6 +61,7 @@ class Gated:
 
     send: Callable[[str, Any], Awaitable[Any]]  # runs it with these values, on the application's cursor
     result: tuple[Any] | None = None  # of `send`, once the application may see it
+    is_plain: bool = False  # that was a read which has called no function of the application
 
 
 def _call_sql(function: str, arguments: str, types: Sequence[int]) -> str:

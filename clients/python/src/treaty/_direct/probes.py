@@ -98,7 +98,7 @@ async def _pass_gate(
             result = await query.gated.send(*gate)
             await link.flush()
     has_rows = query.cursor.rowcount > 0
-    if probe[1]["plain"]:
+    if probe[1]["plain"] or probe[1].get("read_gate"):
         if not has_rows:
             async with withholding():
                 verdict = "shut" if await link.test("treaty_at.was_shut()") else "clear"
@@ -106,6 +106,7 @@ async def _pass_gate(
         async with withholding():
             verdict = await link.call("after_gate", probe[0], texts, "text")
     query.gated.result = None if verdict == "shut" else (result,)
+    query.gated.is_plain = verdict != "shut" and probe[1]["plain"]
     return verdict
 
 
@@ -142,7 +143,7 @@ async def is_clear(
     texts = _texts_of(bound, probe[1]["types"])
     if not texts or len(texts.encode()) > SIZE_MAX:
         return False
-    gate = query.gated and now >= entry.gate_rests_until and probe[1].get("gate")
+    gate = query.gated and now >= entry.gate_rests_until and (probe[1].get("gate") or probe[1].get("read_gate"))
     if gate and (gate := bound.with_gate(gate, probe[1]["types"])):
         verdict = await _pass_gate(link, query, probe, gate, texts, awaiting_causes, withholding)
         entry.shut = entry.shut + 1 if verdict == "shut" else 0

@@ -367,7 +367,7 @@ class Session:
                     if read := query.pipelined if query else None:
                         read.is_clear = False
                     if gated := query.gated if query else None:
-                        gated.result = None
+                        gated.result, gated.is_plain = None, False
                     async with self._step(binding, text, discard, query, sql, rereads > 0):
                         if gated and gated.result:
                             return cast(T, gated.result[0])
@@ -625,7 +625,7 @@ class Session:
                     await link.command("COMMIT")
             elif kind is Kind.ROLLBACK:
                 await self._end("rolled_back")
-            elif joins and binding.xid:
+            elif joins and binding.xid and not (query and query.gated and query.gated.is_plain):
                 await self._note_writes(binding, text)
         except BaseException as error:
             if kind is Kind.ESCAPE or kind not in NO_CONTROL and not sqlstate(error):  # the server may have run it

@@ -103,6 +103,7 @@ public final class WaitingReads {
         WaitingErrors.run();
         if (!NATIVE) {
             CompiledProbes.run();
+            Gates.run();
         }
         System.out.println("ok reads that wait");
     }

@@ -135,7 +135,7 @@ int list_copy_report(struct list_copy *c, struct db *db, struct treaty *t,
 	is_answered =
 		welcome != 0 && state >= LIST_PENDING && report.input.data;
 	for (; is_answered && *resources; resources++) {
-		struct msg reply = { 0 };
+		struct msg reply = { .type = MSG_REPLY };
 
 		report.resource = bytes_of(*resources);
 		rc = agent_ask_detector(t, &report, &arena, &reply);

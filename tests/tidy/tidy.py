@@ -135,7 +135,7 @@ IMPURE_HEADERS = {
 PURE = {  # folder: (library, further symbols that it may want)
     "tc/core": ("tc/core/libtc_core.a", r"saga_\w+|sql_summary_read|xa_gid_\w+|row_name_has_table|"
                                         r"mark_(of|about)_\w+|mark_hash|scan_(key|next)_\w+|"
-                                        r"wait_(row|verdict|reason|victim)_\w+"),
+                                        r"wait_(row|verdict|reason|victim)_\w+|listed_tables_forbid"),
     "tc/saga": ("tc/saga/libtc_saga.a", r"$^"),
     "tc/auth": ("tc/auth/libtc_auth.a",
                 r"sodium_\w+|randombytes_buf|crypto_(generichash|auth)\w*"),

@@ -383,6 +383,14 @@ static int refuse_table_list(void)
 	return EXIT_USAGE;
 }
 
+static int print_install(struct cli *c, const struct install_options *o)
+{
+	if (o->tables)
+		return refuse_table_list();
+	print_script(c, o);
+	return EXIT_OK;
+}
+
 static int connect_and_install(struct cli *c, const char *dsn, const char *wait,
 			       const struct install_options *o)
 {
@@ -460,12 +468,8 @@ int command_at_install(struct cli *c, int argc, char **argv)
 		complain("give either --native or --no-native");
 		return EXIT_USAGE;
 	}
-	if (print_sql && listed)
-		return refuse_table_list();
-	if (print_sql) {
-		print_script(c, &o);
-		return EXIT_OK;
-	}
+	if (print_sql)
+		return print_install(c, &o);
 	if (a.n_words == 0) {
 		complain("at install needs a DSN, or --sql");
 		return EXIT_USAGE;

@@ -167,8 +167,10 @@ BEGIN
   FROM pg_catalog.regexp_matches(code COLLATE "C",
     $re$\m(?:from|join|update|using)\s+($re$ || treaty_at.typed_name_pattern() || ')', 'gi') m
   WHERE pg_catalog.to_regclass(m[1]) IS NOT NULL;
+  -- A bare parameter stays valid, whatever type DDL gives it.
   terms := pg_catalog.regexp_replace(treaty_at.terms_sql(plan, coalesce(names, '{}')),
-    $re$'treaty#(?:([$]\d+)'::(?:smallint|integer|bigint|uuid|text)(?:[[][]])?|[(]([$]\d+)[)]::character varying'::text)(?![[\w])$re$,
+    $re$'treaty#(?:([$]\d+)'::(?:smallint|integer|bigint|uuid|text)(?:[[][]])?$re$
+    || $re$|[(]([$]\d+)[)]::character varying'::text)(?![[\w])$re$,
     E'\\1\\2', 'g');
   terms := pg_catalog.regexp_replace(terms, $re$'treaty#([^']*)'$re$, E'(\\1)', 'g');
   IF terms IS NULL THEN

@@ -182,5 +182,9 @@ int pq_call_run(struct pq_call *call, struct bytes sql,
 	pg_kept_make_room(pg_of(call->at->db));
 	if (rc == OK)
 		rc = shape_to_utf8(call->at, sql, &run->sql);
-	return rc == OK ? at_run_statement(call->at, run) : rc;
+	if (rc == OK)
+		rc = at_run_statement(call->at, run);
+	/* The application may now end the transaction, or drop kept statements. */
+	pg_of(call->at->db)->ours = false;
+	return rc;
 }

@@ -215,7 +215,8 @@ def test_a_session_that_drops_its_statements_goes_on(w: Any) -> None:
         client.attempt("DEALLOCATE ALL")
         client.prepare(s.name, text)
         with s.scope(client, True, True):
-            check_equal("the rows", [client.execute(s.name, 10).rows for _ in range(3)], ["100"] * 3)
+            answers = [client.execute(s.name, 10) for _ in range(3)]
+            check_equal("the rows", [a.error or a.rows for a in answers], ["100"] * 3)
 
 
 def test_a_named_statement_keeps_its_gated_plan_even_after_many_others(w: Any) -> None:

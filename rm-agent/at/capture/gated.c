@@ -32,7 +32,8 @@ static int compile_gate(struct treaty_at *at, struct bytes text,
 	if (r.n_rows == 1) {
 		out->gate.text = db_value(&r, 0, 0).data;
 		out->gate.compiled = db_value(&r, 0, 1).data;
-		capture_gates_put(at->resource, out->key, &out->gate);
+		gate_cache_put(capture_gates(at->resource), out->key,
+			       &out->gate);
 	}
 	return OK;
 }
@@ -82,8 +83,8 @@ int gated_find(struct treaty_at *at, struct at_run *run, struct bytes text,
 	if (buf_error(&oids) != OK || buf_error(&key) != OK)
 		return at_no_memory(at);
 	out->key = buf_bytes(&key);
-	if (capture_gates_use(at->resource, out->key, &at->call_arena,
-			      &out->gate))
+	if (gate_cache_use(capture_gates(at->resource), out->key,
+			   &at->call_arena, &out->gate))
 		rc = compile_gate(at, text, buf_bytes(&oids), out);
 	if (out->gate.text.len == 0)
 		return rc;
@@ -110,9 +111,9 @@ bool gated_has_run(struct treaty_at *at, const struct gated *g,
 	const bool has_run = is_stale || bytes_equal(word, BYTES("clear")) ||
 			     bytes_equal(word, BYTES("false"));
 
-	capture_gates_note(at->resource, g->key,
-			   is_stale  ? GATE_STALE
-			   : has_run ? GATE_PASSED
-				     : GATE_SHUT);
+	gate_cache_note(capture_gates(at->resource), g->key,
+			is_stale  ? GATE_STALE
+			: has_run ? GATE_PASSED
+				  : GATE_SHUT);
 	return has_run;
 }

@@ -181,6 +181,11 @@ struct capture_state capture_state_of(struct at_resource *r, bool now)
 	return state;
 }
 
+struct gate_cache *capture_gates(struct at_resource *r)
+{
+	return &r->capture.gates;
+}
+
 enum capture_mode capture_known_mode(struct at_resource *r)
 {
 	enum capture_mode mode;

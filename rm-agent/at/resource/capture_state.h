@@ -8,8 +8,8 @@
  * database itself refuses to commit a branch of the wrong kind.
  */
 
+#include "rm-agent/at/text/gate_cache.h"
 #include "rm-agent/db/db.h"
-#include "rm-agent/db/kept.h"
 
 #include <pthread.h>
 
@@ -83,11 +83,12 @@ struct capture_cache {
 		state;    /* under the resource's lock, as the others */
 	uint64_t read_ms; /* 0: never */
 	bool reading;
-	struct kept gates; /* see capture_gates.h; zeroed until its first use */
+	struct gate_cache gates; /* has its own lock */
 };
 
 /* Reads it again if it has expired, or with `now`. If that fails, the last state stays. */
 struct capture_state capture_state_of(struct at_resource *r, bool now);
+struct gate_cache *capture_gates(struct at_resource *r);
 /* The last known mode. Asks no server. */
 enum capture_mode capture_known_mode(struct at_resource *r);
 /* Whether any resource of this process has ever found an installation. */

@@ -1,4 +1,3 @@
-#include "rm-agent/at/resource/capture_gates.h"
 #include "rm-agent/at/resource/resource_impl.h"
 
 #include "base/os/clock.h"
@@ -317,7 +316,7 @@ void at_resource_release(struct at_resource *r)
 	identity_free(r->identity);
 	logins_free(r->logins);
 	shared_catalog_fini(&r->catalog);
-	capture_gates_fini(r);
+	gate_cache_fini(&r->capture.gates);
 	list_copy_fini(&r->listed);
 	at_undo_sql_fini(&r->sql);
 	at_undo_sql_fini(&r->guard);
@@ -373,6 +372,7 @@ static struct at_resource *resource_new(const struct at_link *link,
 		return NULL;
 	init_locks(r);
 	shared_catalog_init(&r->catalog);
+	gate_cache_init(&r->capture.gates);
 	list_copy_init(&r->listed);
 	r->holders = 1;
 	r->link = *link;

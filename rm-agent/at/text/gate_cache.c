@@ -1,7 +1,6 @@
-#include "rm-agent/at/resource/capture_gates.h"
+#include "rm-agent/at/text/gate_cache.h"
 
 #include "base/os/clock.h"
-#include "rm-agent/at/resource/resource_impl.h"
 
 #define KEYS_MAX    1000
 #define USES_MIN    3
@@ -51,16 +50,16 @@ static struct gate_entry *entry_of(struct kept *gates, struct bytes key)
 	return NULL;
 }
 
-bool capture_gates_use(struct at_resource *r, struct bytes key,
-		       struct arena *arena, struct capture_gate *out)
+bool gate_cache_use(struct gate_cache *c, struct bytes key, struct arena *arena,
+		    struct capture_gate *out)
 {
 	const uint64_t now_ms = clock_ms();
 	struct capture_gate gate = { 0 };
 	struct gate_entry *e;
 	bool is_due = false;
 
-	pthread_mutex_lock(&r->lock);
-	e = entry_of(&r->capture.gates, key);
+	pthread_mutex_lock(&c->lock);
+	e = entry_of(&c->keys, key);
 	if (e) {
 		e->uses += e->uses < USES_MIN;
 		is_due = e->uses == USES_MIN && now_ms >= e->compile_at_ms;
@@ -72,20 +71,20 @@ bool capture_gates_use(struct at_resource *r, struct bytes key,
 				arena_bytes(arena, bytes_of(e->compiled));
 		}
 	}
-	pthread_mutex_unlock(&r->lock);
+	pthread_mutex_unlock(&c->lock);
 	*out = gate.text.data && gate.compiled.data
 		       ? gate
 		       : (struct capture_gate){ 0 };
 	return is_due;
 }
 
-void capture_gates_put(struct at_resource *r, struct bytes key,
-		       const struct capture_gate *gate)
+void gate_cache_put(struct gate_cache *c, struct bytes key,
+		    const struct capture_gate *gate)
 {
 	struct gate_entry *e;
 
-	pthread_mutex_lock(&r->lock);
-	e = entry_of(&r->capture.gates, key);
+	pthread_mutex_lock(&c->lock);
+	e = entry_of(&c->keys, key);
 	if (e) {
 		drop_gate(e);
 		e->compile_at_ms = clock_ms() + LIFETIME_MS;
@@ -94,16 +93,16 @@ void capture_gates_put(struct at_resource *r, struct bytes key,
 		if (!e->text || !e->compiled)
 			drop_gate(e);
 	}
-	pthread_mutex_unlock(&r->lock);
+	pthread_mutex_unlock(&c->lock);
 }
 
-void capture_gates_note(struct at_resource *r, struct bytes key,
-			enum capture_gate_outcome outcome)
+void gate_cache_note(struct gate_cache *c, struct bytes key,
+		     enum capture_gate_outcome outcome)
 {
 	struct gate_entry *e;
 
-	pthread_mutex_lock(&r->lock);
-	e = entry_of(&r->capture.gates, key);
+	pthread_mutex_lock(&c->lock);
+	e = entry_of(&c->keys, key);
 	if (e && outcome == GATE_PASSED) {
 		e->shut_in_row = 0;
 	} else if (e &&
@@ -111,14 +110,21 @@ void capture_gates_note(struct at_resource *r, struct bytes key,
 		drop_gate(e);
 		e->compile_at_ms = clock_ms() + PAUSE_MS;
 	}
-	pthread_mutex_unlock(&r->lock);
+	pthread_mutex_unlock(&c->lock);
 }
 
-void capture_gates_fini(struct at_resource *r)
+void gate_cache_init(struct gate_cache *c)
+{
+	*c = (struct gate_cache){ 0 };
+	pthread_mutex_init(&c->lock, NULL);
+}
+
+void gate_cache_fini(struct gate_cache *c)
 {
 	struct kept_stmt *s;
 
-	while (r->capture.gates.limit > 0 && (s = kept_any(&r->capture.gates)))
-		remove_entry(&r->capture.gates, s);
-	kept_fini(&r->capture.gates);
+	while (c->keys.limit > 0 && (s = kept_any(&c->keys)))
+		remove_entry(&c->keys, s);
+	kept_fini(&c->keys);
+	pthread_mutex_destroy(&c->lock);
 }

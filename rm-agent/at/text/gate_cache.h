@@ -1,5 +1,5 @@
-#ifndef RM_AGENT_AT_RESOURCE_CAPTURE_GATES_H
-#define RM_AGENT_AT_RESOURCE_CAPTURE_GATES_H
+#ifndef RM_AGENT_AT_TEXT_GATE_CACHE_H
+#define RM_AGENT_AT_TEXT_GATE_CACHE_H
 
 /*
  * A cache of the gated texts that capture has compiled, shared by a resource's sessions.
@@ -13,8 +13,14 @@
  */
 
 #include "base/arena.h"
+#include "rm-agent/db/kept.h"
 
-struct at_resource;
+#include <pthread.h>
+
+struct gate_cache {
+	pthread_mutex_t lock;
+	struct kept keys; /* zeroed until the first use */
+};
 
 struct capture_gate {
 	struct bytes text; /* empty: the statement has no gate */
@@ -25,14 +31,15 @@ struct capture_gate {
 enum capture_gate_outcome { GATE_PASSED, GATE_SHUT, GATE_STALE };
 
 /* Counts a use, and copies the key's gate to the arena. True: the caller is to compile it. */
-bool capture_gates_use(struct at_resource *r, struct bytes key,
-		       struct arena *arena, struct capture_gate *out);
+bool gate_cache_use(struct gate_cache *c, struct bytes key, struct arena *arena,
+		    struct capture_gate *out);
 /* Stores what was compiled. Without this call, the next attempt follows after a pause. */
-void capture_gates_put(struct at_resource *r, struct bytes key,
-		       const struct capture_gate *gate);
-void capture_gates_note(struct at_resource *r, struct bytes key,
-			enum capture_gate_outcome outcome);
+void gate_cache_put(struct gate_cache *c, struct bytes key,
+		    const struct capture_gate *gate);
+void gate_cache_note(struct gate_cache *c, struct bytes key,
+		     enum capture_gate_outcome outcome);
 
-void capture_gates_fini(struct at_resource *r);
+void gate_cache_init(struct gate_cache *c);
+void gate_cache_fini(struct gate_cache *c);
 
 #endif

@@ -85,7 +85,7 @@ final class Deadline {
             Coordinator.LOG.log(Level.WARNING, "cannot cancel a statement that has exceeded its timeout", e);
         }
         try {
-            connection.abort(Runnable::run);
+            Hook.abort(connection);
         } catch (SQLException | RuntimeException e) {
             Coordinator.LOG.log(Level.WARNING, "cannot disconnect an operation that has exceeded its timeout", e);
             return;

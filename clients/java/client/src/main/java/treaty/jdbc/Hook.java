@@ -83,15 +83,28 @@ public final class Hook {
      * The connection need not have a hook.
      */
     public static void cancelStatement(Connection connection) throws SQLException {
-        // The hook's own unwrap() runs SQL, which would wait for that statement.
-        while (connection.isWrapperFor(Hooked.class)) {
-            connection = ((HookedConnection) Proxy.getInvocationHandler(connection.unwrap(Hooked.class))).inner();
-        }
         try {
-            Postgres.cancelStatement(connection);
+            Postgres.cancelStatement(belowHooks(connection));
         } catch (NoClassDefFoundError ignored) {
             // the application has no pgJDBC
         }
+    }
+
+    /** Closes the socket of a connection that another thread uses. The connection need not have a hook. */
+    public static void abort(Connection connection) throws SQLException {
+        try {
+            connection.abort(Runnable::run);
+        } catch (SecurityException e) { // an older pgJDBC, such as 42.7.4, asks for a permission, which Java 25 refuses
+            Postgres.abort(belowHooks(connection));
+        }
+    }
+
+    /** The hook's own unwrap() runs SQL, which would wait for a running statement. */
+    private static Connection belowHooks(Connection connection) throws SQLException {
+        while (connection.isWrapperFor(Hooked.class)) {
+            connection = ((HookedConnection) Proxy.getInvocationHandler(connection.unwrap(Hooked.class))).inner();
+        }
+        return connection;
     }
 
     Map<String, Integer> direct() {

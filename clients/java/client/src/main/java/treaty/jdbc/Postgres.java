@@ -30,6 +30,10 @@ final class Postgres {
         }
     }
 
+    static void abort(Connection connection) throws SQLException {
+        connection.unwrap(BaseConnection.class).getQueryExecutor().abort();
+    }
+
     boolean isIdle() {
         return driver.getTransactionState() == TransactionState.IDLE;
     }

@@ -69,7 +69,8 @@ END $$;
 -- `texts` has the key and the image.
 CREATE OR REPLACE FUNCTION treaty_at.try_short_insert(
   me text, target regclass, new_place tid, needs bigint[], locks bigint[], texts text[], tags bigint[])
-RETURNS boolean LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET enable_bitmapscan = off AS $$
+RETURNS boolean LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET enable_bitmapscan = off
+SET max_parallel_workers_per_gather = 0 AS $$
 DECLARE
   hold bigint;
   ignored text;

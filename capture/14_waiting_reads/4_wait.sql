@@ -380,7 +380,7 @@ END $$;
 -- a row that comes back.
 CREATE OR REPLACE FUNCTION treaty_at.await_removed_keys(target regclass, keys text[]) RETURNS boolean
 LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET enable_seqscan = off
-SET enable_bitmapscan = off AS $$
+SET enable_bitmapscan = off SET max_parallel_workers_per_gather = 0 AS $$
 DECLARE
   c record;
   key text;

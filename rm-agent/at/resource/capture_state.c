@@ -183,7 +183,7 @@ struct capture_state capture_state_of(struct at_resource *r, bool now)
 
 struct gate_cache *capture_gates(struct at_resource *r)
 {
-	return &r->capture.gates;
+	return &r->gates;
 }
 
 enum capture_mode capture_known_mode(struct at_resource *r)

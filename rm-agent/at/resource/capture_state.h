@@ -8,7 +8,6 @@
  * database itself refuses to commit a branch of the wrong kind.
  */
 
-#include "rm-agent/at/text/gate_cache.h"
 #include "rm-agent/db/db.h"
 
 #include <pthread.h>
@@ -77,13 +76,13 @@ MUST_CHECK int capture_kept_query(struct db *db, const char *sql,
 /* ---- the state of a resource, as phase two's user sees it; thread-safe ---- */
 
 struct at_resource;
+struct gate_cache;
 
 struct capture_cache {
 	struct capture_state
 		state;    /* under the resource's lock, as the others */
 	uint64_t read_ms; /* 0: never */
 	bool reading;
-	struct gate_cache gates; /* has its own lock */
 };
 
 /* Reads it again if it has expired, or with `now`. If that fails, the last state stays. */

@@ -316,7 +316,7 @@ void at_resource_release(struct at_resource *r)
 	identity_free(r->identity);
 	logins_free(r->logins);
 	shared_catalog_fini(&r->catalog);
-	gate_cache_fini(&r->capture.gates);
+	gate_cache_fini(&r->gates);
 	list_copy_fini(&r->listed);
 	at_undo_sql_fini(&r->sql);
 	at_undo_sql_fini(&r->guard);
@@ -372,7 +372,7 @@ static struct at_resource *resource_new(const struct at_link *link,
 		return NULL;
 	init_locks(r);
 	shared_catalog_init(&r->catalog);
-	gate_cache_init(&r->capture.gates);
+	gate_cache_init(&r->gates);
 	list_copy_init(&r->listed);
 	r->holders = 1;
 	r->link = *link;

@@ -12,6 +12,7 @@
 #include "rm-agent/at/resource/resource.h"
 #include "rm-agent/at/resource/shared_catalog.h"
 #include "rm-agent/at/resource/wait_watch.h"
+#include "rm-agent/at/text/gate_cache.h"
 #include "rm-agent/listed/list_copy.h"
 
 #include <pthread.h>
@@ -54,6 +55,7 @@ struct at_resource {
 	struct undo_log guard_log; /* see guard.c */
 	struct at_undo_sql guard;  /* all NULL: none */
 	struct shared_catalog catalog;
+	struct gate_cache gates;
 	atomic_bool only_capture; /* there is no undo table for the parser */
 	atomic_bool
 		awaits_primary; /* not offered yet: its server is read-only */

@@ -100,7 +100,9 @@ def check_changes_without_tags(db: Database) -> None:
         text = f"SELECT id FROM account WHERE login = '{login}'"
         gate = json.loads(compile_text(join(reader), text))["gate"]
         check("the gate searches by tag", "tags_are_clear" in gate, gate)
-        check_equal(f"whether {login} is shut out", reader.sql(f"{gate}; SELECT treaty_at.was_shut(); END") == "t", waits)
+        check_equal(
+            f"whether {login} is shut out", reader.sql(f"{gate}; SELECT treaty_at.was_shut(); END") == "t", waits
+        )
         if NATIVE:
             answer = join(reader, hooked=True).attempt("SET LOCAL treaty.lock_wait = 0; " + text)
             check_equal(f"whether the hook waits for {login}", answer.state == "40001", waits)

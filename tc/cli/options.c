@@ -220,8 +220,14 @@ bool args_split(struct cli *c, const char *given, const char *const **out)
 		return true;
 	rest = arena_text(&c->arena, bytes_of(given));
 	names = arena_array(&c->arena, strlen(given) + 2, sizeof *names);
-	while (names && rest)
-		names[n++] = strsep(&rest, ",");
+	while (names && rest) {
+		char *name = strsep(&rest, ",");
+
+		name += strspn(name, " ");
+		for (size_t len = strlen(name); len && name[len - 1] == ' ';)
+			name[--len] = '\0';
+		names[n++] = name;
+	}
 	*out = (const char *const *)names;
 	return n > 0;
 }

@@ -40,7 +40,7 @@ MUST_CHECK int args_parse(struct cli *c, const char *command, struct args *a);
 MUST_CHECK bool args_begin(struct cli *c, const char *command, struct args *a,
 			   int *rc);
 
-/* "a,b" as a list that ends with NULL; NULL leaves *out alone. False: out of memory. */
+/* "a,b" or "a, b" as a list that ends with NULL; NULL leaves *out alone. False: out of memory. */
 bool args_split(struct cli *c, const char *given, const char *const **out);
 
 /* Ask there from now on; slashes at the end do no harm. */

@@ -1,6 +1,7 @@
 #include "tc/cli/doctor/checks.h"
 
 #include "base/conf/table_list.h"
+#include "base/wire/listed_tables.h"
 #include "tc/cli/purge/tables.h"
 
 #include <inttypes.h>
@@ -42,6 +43,7 @@ static const char my_counters[] =
 	"SELECT table_schema, table_name, column_name FROM information_schema.columns"
 	" WHERE table_schema = DATABASE() AND REPLACE(LOWER(column_name), '_', '') IN " COUNTER_NAMES
 	" AND data_type IN ('tinyint', 'smallint', 'mediumint', 'int', 'bigint', 'decimal')"
+	" AND table_name <> '" LISTED_TABLE "'"
 	" AND table_name NOT IN (SELECT table_name FROM information_schema.views WHERE table_schema = DATABASE())"
 	" AND (table_name, column_name) NOT IN (SELECT table_name, column_name"
 	" FROM information_schema.key_column_usage WHERE table_schema = DATABASE())";

@@ -184,7 +184,7 @@ const char *table_lists_refusal(struct core *c, const struct request *rq)
 			&c->fx.arena,
 			fx_printf(
 				&c->fx,
-				"refused: the table %.*s is not listed for global transactions in the database %.*s; add it to the list with \"treaty at install --tables\", or use it outside the transaction",
+				"refused: the table %.*s is not listed for global transactions in the database %.*s; run \"treaty at install --tables\" with the whole list and this table, or use it outside the transaction",
 				(int)table.len, (const char *)table.data,
 				(int)l->tables.database.len,
 				(const char *)l->tables.database.data));

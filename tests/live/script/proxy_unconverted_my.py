@@ -310,11 +310,30 @@ def a_recorded_store_keeps_its_list() -> None:
     check_stored_list(FIXTURE)
 
 
+def no_report_over_http_cancels_an_undo() -> None:
+    row = next(rows)
+    xid = hold(SELL.format(row))
+    (branch,) = w.tc.api(f"transactions/{xid}")["branches"]
+    for status in "PhaseOne_Failed", "PhaseOne_RDONLY":
+        check_equal(
+            status, w.tc.request(f"transactions/{xid}/branches/{branch['id']}/report", {"status": status})[0], 400
+        )
+    w.finish(xid, "rollback")
+    check_equal("the stock", value(f"SELECT stock FROM item WHERE id = {row}"), "10")
+
+
+def the_doctor_takes_the_list_for_no_table_of_the_application() -> None:
+    set_list(LISTED)
+    for command in ("doctor",), ("at", "check"):
+        done = w.tc.treaty(*command, DIRECT)
+        check(command[0], "undo_log_tables" not in done.stdout + done.stderr, done)
+
+
 def a_shorter_list_waits_for_the_holders() -> None:
     set_list("*")
     row = next(rows)
     xid = hold(LOGIN.format(row))
-    printed = json.loads(w.tc.good("--json", "at", "install", DIRECT, "--tables", LISTED + ",typo"))
+    printed = json.loads(w.tc.good("--json", "at", "install", DIRECT, "--tables", LISTED + " , typo"))
     check_equal("the result", printed, {"tables": LISTED + ",typo", "missing_tables": "typo", "tables_enforced": False})
     until("new branches are refused", lambda: is_refused(LOGIN.format(1), "member"))
     w.tc.stop(signal.SIGKILL)
@@ -401,6 +420,8 @@ ALONE = [
     a_frozen_treatyd_fails_writes_at_once,
     a_branch_may_lock_only_listed_tables,
     a_recorded_store_keeps_its_list,
+    no_report_over_http_cancels_an_undo,
+    the_doctor_takes_the_list_for_no_table_of_the_application,
     a_shorter_list_waits_for_the_holders,
     a_longer_list_waits_for_forwarded_statements,
     a_restored_database_replaces_the_list,

@@ -127,7 +127,7 @@ static bool read_changes(struct http_call *call, struct http_answer *answer,
 
 struct branch_search {
 	uint64_t id;
-	bool is_captured; /* the branch .id */
+	bool is_at; /* the branch .id */
 	uint64_t
 		n_others; /* whose rollback must keep its place among captured ones */
 };
@@ -139,7 +139,7 @@ static void note_branch(void *ctx, struct branch_view b)
 			      bytes_has_prefix(b.application_data,
 					       BYTES(CAPTURE_DATA_PREFIX));
 
-	s->is_captured |= captured && b.id == s->id;
+	s->is_at |= b.mode == MODE_AT && b.id == s->id;
 	s->n_others += !captured && b.mode != MODE_MSG;
 }
 
@@ -157,10 +157,10 @@ static struct branch_search search_branches(const struct http_api *api,
 	return s;
 }
 
-bool capture_has_branch(const struct http_api *api,
-			const struct http_call *call, uint64_t branch)
+bool capture_is_at_branch(const struct http_api *api,
+			  const struct http_call *call, uint64_t branch)
 {
-	return search_branches(api, call, branch).is_captured;
+	return search_branches(api, call, branch).is_at;
 }
 
 /*

@@ -13,8 +13,8 @@ bool capture_request(const struct http_api *api, struct http_call *call,
 		     struct http_answer *answer, struct bytes resource,
 		     struct bytes object, struct request *request);
 
-/* Whether this branch of the call's transaction was registered under capture. */
-bool capture_has_branch(const struct http_api *api,
-			const struct http_call *call, uint64_t branch);
+/* Whether this branch of the call's transaction is of the mode AT, with or without capture. */
+bool capture_is_at_branch(const struct http_api *api,
+			  const struct http_call *call, uint64_t branch);
 
 #endif

@@ -181,11 +181,11 @@ enum http_verdict http_report(const struct http_api *api,
 				  "\"PhaseOne_RDONLY\"");
 		return HTTP_ANSWERED;
 	}
-	/* Its other local transactions would lose their phase two. */
-	if (capture_has_branch(api, call, request->branch)) {
+	/* Committed local transactions would lose their phase two. Only an agent knows of its own. */
+	if (capture_is_at_branch(api, call, request->branch)) {
 		http_problem(
 			answer, PROBLEM_BAD_REQUEST,
-			"an AT branch under capture takes no report; after a failed local transaction, roll the global one back or go on");
+			"an AT branch takes no report over HTTP; after a failed local transaction, roll the global one back or go on");
 		return HTTP_ANSWERED;
 	}
 	request->application_data = report.data;

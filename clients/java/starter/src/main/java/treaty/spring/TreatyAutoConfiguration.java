@@ -41,6 +41,7 @@ import treaty.spring.internal.AnnotationAdvice;
 import treaty.spring.internal.BulkheadPostProcessor;
 import treaty.spring.internal.CircuitBreakerPostProcessor;
 import treaty.spring.internal.DefaultClient;
+import treaty.spring.internal.DisconnectResolver;
 import treaty.spring.internal.HealthRegistrar;
 import treaty.spring.internal.ListenerAdvisor;
 import treaty.spring.internal.RemovedProperties;

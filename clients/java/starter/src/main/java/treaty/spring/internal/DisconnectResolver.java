@@ -1,4 +1,4 @@
-package treaty.spring;
+package treaty.spring.internal;
 
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
@@ -14,7 +14,7 @@ import treaty.internal.Coordinator;
  * client that has gone, drops it, and leaves the status alone. A lost connection to the database or the coordinator
  * looks the same, and the caller would then commit without this request's work.
  */
-final class DisconnectResolver implements HandlerExceptionResolver, Ordered {
+public final class DisconnectResolver implements HandlerExceptionResolver, Ordered {
     /** Its test without logging is not static in Spring 6.1.1. */
     private static final DisconnectedClientHelper DISCONNECTS = new DisconnectedClientHelper(DisconnectResolver.class.getName());
 

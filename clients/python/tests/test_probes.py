@@ -32,7 +32,7 @@ class Server:
 
     def use(self, text: str = "TABLE t", values: Any = None) -> str:
         self.calls.clear()
-        run(probes.is_clear(cast(Link, self), self, Query(None, text, [values]), values, nullcontext))
+        run(probes.is_clear(cast(Link, self), self, Query(None, text, [values]), values, nullcontext, nullcontext))
         return " ".join(self.calls)
 
 

@@ -59,6 +59,8 @@ void test('statements pass unchanged only in the mode', async (t) => {
 	await treaty.transaction('pay', () => Promise.resolve(db.query('UPDATE t')));
 	stop();
 	db.query('SELECT 1');
+	// This server never answers, so the check for a replica stays queued.
+	assert.match(sent.splice(3, 1)[0]!, /^SET @treaty_replica/);
 	assert.deepEqual(sent, ['BEGIN', 'UPDATE t', "SET treaty_xid_once = '' /* unbound */", 'SELECT 1']);
 });
 

@@ -38,8 +38,9 @@ int secret_read_file(const char *path, struct buf *out, struct buf *why)
 			"password_file %s: its first line is longer than %d characters",
 			path, SECRET_MAX);
 	} else {
-		line[strcspn(line, "\r\n")] = '\0';
-		buf_put(out, utf8_skip_mark(bytes_of(line)));
+		buf_put(out, utf8_skip_mark(
+				     (struct bytes){ (const uint8_t *)line,
+						     strcspn(line, "\r\n") }));
 		rc = buf_error(out);
 	}
 	explicit_bzero(line, sizeof line);

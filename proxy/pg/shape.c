@@ -4,6 +4,7 @@
 #include "proxy/pg/connection.h"
 #include "proxy/pg/wire/result.h"
 
+#include "base/bytes.h"
 #include "rm-agent/at/shape/pq_call.h"
 
 /* The most executions that share a round trip; their rows are buffered. */
@@ -37,6 +38,7 @@ static struct wire_call *wire_call_of(struct pq_call *call)
 static bool send_statement(struct pg_own *own)
 {
 	struct wire_call *w = CONTAINER_OF(own, struct wire_call, call.own);
+	/* NOLINTNEXTLINE(clang-analyzer-security.ArrayBound): it does not know `own` for a member */
 	const struct pq_call *call = &w->call;
 	struct pg_bind bind = w->bind ? *w->bind : (struct pg_bind){ 0 };
 	struct pg_parse parse = {
@@ -474,7 +476,7 @@ static bool find_repeat(struct pg_connection *c, const struct pg_statement *s,
 			size_t *at, bool *parses, struct pg_execution *out)
 {
 	const struct bytes input = stream_peek(&c->s->client);
-	struct bytes rest = { input.data + *at, input.len - *at };
+	struct bytes rest = input.data ? bytes_from(input, *at) : input;
 	struct pg_parse parse;
 	struct pg_message m;
 

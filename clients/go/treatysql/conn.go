@@ -26,6 +26,8 @@ type conn struct {
 	broken  bool           // a ROLLBACK of the hook has failed
 	tx      *tx            // the open sql.Tx
 	begun   bool           // a local transaction is open, perhaps through a BEGIN statement
+
+	isOutdated bool // the driver has cached a statement that would fail, so the pool drops the connection
 }
 
 // validatingConn is the conn of a driver that can both reset and validate a
@@ -224,7 +226,7 @@ func (c *conn) Ping(ctx context.Context) error {
 }
 
 func (c *conn) ResetSession(ctx context.Context) error {
-	if inner, ok := c.inner.(driver.Validator); c.broken || ok && !inner.IsValid() {
+	if inner, ok := c.inner.(driver.Validator); c.broken || c.isOutdated || ok && !inner.IsValid() {
 		return driver.ErrBadConn
 	}
 	if inner, ok := c.inner.(driver.SessionResetter); ok {

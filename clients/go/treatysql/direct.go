@@ -51,6 +51,8 @@ func runDirect[R any](ctx context.Context, c *conn, query string, args []driver.
 		} else {
 			*any(&result).(*driver.Result), err = c.exec(handled(ctx), st.Gate, args)
 		}
+		// DDL has changed the result. The driver then forgets the gate's plan, but not that of the application's text.
+		c.isOutdated = c.isOutdated || st.Gate != "" && scope.SQLState(err) == "0A000"
 		if err == nil {
 			switch r := any(&result).(type) {
 			case *driver.Result:

@@ -56,7 +56,7 @@ export interface Call {
 	explain(prefix: string, sql: string): Promise<string | null>;
 	/** Its text `sql` with its parameters, unless the driver does not show them. */
 	bound(sql: string): BoundText | undefined;
-	/** It will run in a wrapper, where the driver could not repeat a prepared statement whose plan is stale. */
+	/** Its prepared statement may be stale, and the driver could not repeat it, as in a wrapper. */
 	forgoPreparing?(): void;
 	/** The application gets its rows at once, in spite of `wait`. */
 	readonly leaksRows?: boolean;
@@ -73,6 +73,8 @@ export interface Call {
 /** What the connections to one database share. */
 export interface Target {
 	compiledProbes?: ProbeCache;
+	/** Texts whose gates have failed because DDL has changed their results. Their own prepared statements would fail too. */
+	outdatedTexts?: Set<string>;
 	writingRoutines?: WritingRoutines;
 	/** Of capture's functions, when a connection last asked. */
 	captureVersion?: number;
@@ -549,13 +551,17 @@ export class DirectSession {
 		const scans = this.#probes || (lockWait && xid !== undefined) ? scansOf(sql) : 'none';
 		const compiled = scans === 'plan' && !call.leaksRows ? await this.#compiledProbe(sql, call) : undefined;
 		if (compiled?.gate && !lockWait) {
-			const tag = await send(`SELECT ${AFTER_READ}`, compiled.gate); // holds the rows back
+			const tag = await send(`SELECT ${AFTER_READ}`, compiled.gate).catch((error: ServerError) => {
+				if (error.code === '0A000') (this.target.outdatedTexts ??= new Set()).add(sql);
+				throw error;
+			});
 			if (tag === undefined) return { tag };
 			if (await compiled.hasPassed(/ [1-9]\d*$/.test(tag))) {
 				await call.releaseRows?.();
 				return { tag, isPlain: compiled.canFollow };
 			}
 		}
+		if (this.target.outdatedTexts?.has(sql)) call.forgoPreparing?.();
 		let readWait: string | undefined;
 		if (compiled?.canFollow && !lockWait) {
 			const tag = await send(`SELECT ${AFTER_READ}`); // holds the rows back

@@ -282,6 +282,25 @@ func TestCompiledProbesOutliveChangedTypes(t *testing.T) {
 	})
 }
 
+func TestAChangedResultFailsAGatedReadOnlyOnce(t *testing.T) {
+	needProbes(t)
+	migrate(t, "CREATE TABLE widened (id int PRIMARY KEY, n int); INSERT INTO widened VALUES (1, 7)")
+	const query = "SELECT n FROM widened WHERE id = $1"
+	drivers := []tapped{openTapped(t, "pgx cache_statement", waitingURL), openTapped(t, "stdlib cache_statement", waitingURL)}
+	rolledBack(t, func(ctx context.Context) {
+		for _, d := range drivers {
+			same(t, d.repeat(t, ctx, "7", query, 1), true)
+		}
+	})
+	migrate(t, "ALTER TABLE widened ALTER n TYPE bigint")
+	rolledBack(t, func(ctx context.Context) {
+		for _, d := range drivers {
+			d.read(ctx, query, 1) // fails, as it does without Treaty
+			d.expect(t, ctx, "7", query, 1)
+		}
+	})
+}
+
 func TestCompiledProbesPassPgBouncerAndCanBeTurnedOff(t *testing.T) {
 	needProbes(t)
 	held, free := twoItems(t)

@@ -288,7 +288,7 @@ static void test_each_request_becomes_the_event_it_means(void **state)
 		{ MSG_CANCEL, RQ_CANCEL },
 		{ MSG_RESERVE, RQ_RESERVE },
 		{ MSG_WORK, RQ_WORK },
-		{ MSG_WAITERS, RQ_WAITERS },
+		{ MSG_WAITERS, RQ_TABLE_LIST }, /* because it has a count */
 		{ MSG_WAITS, RQ_WAITS },
 		{ MSG_VICTIM, RQ_VICTIM },
 	};
@@ -322,6 +322,8 @@ static void test_each_request_becomes_the_event_it_means(void **state)
 		assert_int_equal(f->last.request.report, BRANCH_PHASE_ONE_DONE);
 		assert_int_equal(f->last.request.count, 10);
 	}
+	say(f, &(struct msg){ .type = MSG_WAITERS, .id = 99 });
+	assert_int_equal(f->last.request.type, RQ_WAITERS);
 	assert_non_null(strstr(buf_text(&f->notes), "0:h:1:5"));
 	assert_int_equal(door_of_peer(f->peer), DOOR_AGENTS);
 }

@@ -89,7 +89,8 @@ static int enter_home(struct treaty_at *at, struct treaty_tx *tx,
 			     : OK;
 	else if (rc == E_DENIED)
 		(void)at_fail(at, rc, "refused: %s", buf_text(&why));
-	else if (rc != OK &&
+	/* On PostgreSQL only phase two's session may be read-only, and `why` has that cure. */
+	else if (rc != OK && db_dialect(at->db) == DIALECT_MYSQL &&
 		 identity_is_standby(at_resource_identity(at->resource)))
 		(void)at_fail(
 			at, rc,

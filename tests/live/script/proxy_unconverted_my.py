@@ -15,6 +15,7 @@ import shutil
 import signal
 import sys
 import tarfile
+import time
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -256,9 +257,16 @@ def a_login_works_while_treatyd_is_down() -> None:
 
 
 def a_frozen_treatyd_fails_writes_at_once() -> None:
+    def logs_in_while_frozen() -> bool:
+        w.tc.process.send_signal(signal.SIGSTOP)
+        has_failed = connect("").query(LOGIN.format(1)).error
+        if has_failed:
+            w.tc.process.send_signal(signal.SIGCONT)
+            time.sleep(0.5)
+        return not has_failed
+
     set_list(LISTED)
-    w.tc.process.send_signal(signal.SIGSTOP)
-    connect("", LOGIN.format(1))
+    until("treatyd has confirmed the list on the proxy's present connection", logs_in_while_frozen)
     until("the proxy knows", lambda: "for longer than request_timeout" in connect("").query(RESTOCK.format(1)).message)
     connect("", LOGIN.format(1))
     w.tc.process.send_signal(signal.SIGCONT)

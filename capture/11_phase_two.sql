@@ -75,10 +75,13 @@ LANGUAGE sql STABLE AS $$
 $$;
 
 -- Whether the extension has released a transaction. It takes only one whose branch is sealed.
-CREATE OR REPLACE FUNCTION treaty_at.try_native_release(me text) RETURNS boolean LANGUAGE sql AS $$
-  SELECT CASE WHEN treaty_at.is_native() THEN treaty_at.native(treaty_at.version(), 'release', me) IS NOT NULL
-              ELSE false END
-$$;
+CREATE OR REPLACE FUNCTION treaty_at.try_native_release(me text) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+  IF NOT treaty_at.is_native() THEN -- a CASE would load the library, which may be gone
+    RETURN false;
+  END IF;
+  RETURN treaty_at.native(treaty_at.version(), 'release', me) IS NOT NULL;
+END $$;
 
 -- Commits several transactions with one call, and returns those that it has released. It waits for
 -- none of them, so a slow local commit delays no other. The agent passes the rest to release().

@@ -6,7 +6,7 @@
  *
  * Its .application_data is a sequence of texts, each with a NUL at its end: the fields of
  * the head, then those of each session. They are the columns of treaty_at.wait_counts() and
- * treaty_at.row_waiters() (capture/03_waiters.sql). The report is valid for .timeout_ms.
+ * treaty_at.row_waiters() (capture/locks/waiters.sql). The report is valid for .timeout_ms.
  *
  * A report has two further parts. .list has each session's
  * lock key, or an empty one if its row is unknown. .input has the fields of the database's

@@ -10,7 +10,7 @@
 
 #pragma GCC visibility push(hidden)
 
-/* The first keys of 02_names.sql. */
+/* The first keys of schema/names.sql. */
 enum {
 	JOIN_LOCK = 7090,
 	SEAL_LOCK = 7092,

@@ -4,7 +4,7 @@
 /*
  * Remembers the errors of a function's statements, because a handler may turn one into a result.
  * If the client's statement then succeeds, each waits for the undecided changes that may have
- * caused it; see 14_waiting_reads/9_caught_errors.sql.
+ * caused it; see reads/caught_errors.sql.
  */
 
 #include "capture/native/session.h"

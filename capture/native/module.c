@@ -1,5 +1,5 @@
 /*
- * The library's start, and its only SQL function; see 03_native/1_switch.sql.
+ * The library's start, and its only SQL function; see native/switch.sql.
  */
 
 #include "capture/native/advisory.h"

@@ -2,7 +2,7 @@
 #define CAPTURE_NATIVE_NOTIFY_H
 
 /*
- * Has 07_tables/5_undeclared.sql check each NOTIFY and pg_notify() of a hooked global transaction, whose
+ * Has ddl/undeclared.sql check each NOTIFY and pg_notify() of a hooked global transaction, whose
  * client sends no probe.
  */
 

@@ -2,7 +2,7 @@
 #define CAPTURE_NATIVE_RULES_H
 
 /*
- * A table's locks, as a comment in its row trigger describes them (03_native/2_rules.sql).
+ * A table's locks, as a comment in its row trigger describes them (native/rules.sql).
  */
 
 #include "capture/native/session.h"
@@ -40,7 +40,7 @@ enum image_settings { IMAGE_FIXED, IMAGE_HAS_TIMES, IMAGE_ANY };
 
 struct rules {
 	struct columns key, unique, tagged;
-	int64 layout; /* see 06_tags.sql */
+	int64 layout; /* see reads/tags.sql */
 	struct lock row_lock;
 	enum image_settings settings;
 	bool has_generated;     /* so C makes no image */

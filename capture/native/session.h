@@ -2,7 +2,7 @@
 #define CAPTURE_NATIVE_SESSION_H
 
 /*
- * What the session knows of the installation, its settings (02_names.sql), and calls of
+ * What the session knows of the installation, its settings (schema/names.sql), and calls of
  * capture's SQL functions.
  */
 

@@ -2,7 +2,7 @@
 #define CAPTURE_NATIVE_TRIGGERS_H
 
 /*
- * The usual cases of a table's three triggers (07_tables/2_row_trigger.sql, 13_duplicates.sql).
+ * The usual cases of a table's three triggers (phase_one/row_trigger.sql, locks/duplicates.sql).
  *
  * The catalog names only their PL/pgSQL functions. A statement looks each one up once, and
  * keeps it in its ResultRelInfo; triggers_attach() puts C there first. C calls that function

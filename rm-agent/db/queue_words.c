@@ -3,7 +3,7 @@
 #include "base/bytes.h"
 
 static const char lists[] = {
-#embed "../../capture/07_tables/4_queue_words.sql" suffix(, 0)
+#embed "../../capture/ddl/queue_words.sql" suffix(, 0)
 };
 
 /* `word` may begin and end with %. */

@@ -6,8 +6,15 @@ treaty_folder(tc_cli LIBS tc_store tc_core tc_auth treaty_agent treaty_undo trea
 target_sources(tc_cli PRIVATE ${treaty_SOURCE_DIR}/tc/door/seata/decompress.c)
 target_compile_definitions(tc_cli PRIVATE TREATY_VERSION="${PROJECT_VERSION}")
 # The files of capture/ in their order, as one byte array.
-file(GLOB_RECURSE scripts CONFIGURE_DEPENDS ${treaty_SOURCE_DIR}/capture/*.sql)
-list(TRANSFORM scripts REPLACE "(.+)" "#embed \"\\1\" suffix(, 10,)\n")
+set(capture ${treaty_SOURCE_DIR}/capture)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${capture}/order.txt)
+file(STRINGS ${capture}/order.txt scripts REGEX "^[^#]")
+file(GLOB_RECURSE unlisted CONFIGURE_DEPENDS RELATIVE ${capture} ${capture}/*.sql)
+list(REMOVE_ITEM unlisted ${scripts})
+if(unlisted)
+  message(FATAL_ERROR "capture/order.txt lacks ${unlisted}")
+endif()
+list(TRANSFORM scripts REPLACE "(.+)" "#embed \"${capture}/\\1\" suffix(, 10,)\n")
 list(JOIN scripts "" directives)
 file(CONFIGURE OUTPUT generated/capture/script.inc CONTENT "${directives}")
 set_source_files_properties(capture/install.c PROPERTIES

@@ -74,7 +74,7 @@ class Shares(unittest.TestCase):
             ("tests/clients/grpc/grpc_cases.py", "clients/grpc"),
             ("docs/reference/http-api.md", "live/http_docs"),
             ("docs/operate/runbook.md", "live/runbook_docs"),
-            ("capture/05_seal.sql", "live/capture_twins"),
+            ("capture/phase_one/seal.sql", "live/capture_twins"),
             ("capture/native/seal.c", "live/capture_hook"),
             ("tc/core/deadlock/deadlock.c", "live/capture_deadlocks"),
         ):

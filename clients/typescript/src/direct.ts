@@ -1,5 +1,5 @@
 // The state machine of a hook on PostgreSQL with capture and without a proxy. It knows no driver.
-// capture/12_direct.sql is the server's side. The rules, besides those of hook.ts that concern no SET:
+// capture/phase_one/direct.sql is the server's side. The rules, besides those of hook.ts that concern no SET:
 //
 // - A local transaction of an xid joins before its first query. Before its COMMIT it is sealed and, if it has
 //   written, registered. Any failure until then rolls it back.
@@ -162,7 +162,7 @@ function markOutside({ outsideOf: xid }: Issued): string {
 	return 'SET LOCAL treaty.strict = off' + (xid ? `; SET LOCAL treaty.outside_of = '${xid}'` : '');
 }
 
-/** Shows the xid to the deadlock detector without taking the snapshot; see capture/03_detector.sql. */
+/** Shows the xid to the deadlock detector without taking the snapshot; see capture/locks/detector.sql. */
 async function nameLocker(wire: Wire, xid: string): Promise<void> {
 	const prefix = 'treaty lock ';
 	const name = (await wire.query('SHOW application_name')) ?? '';

@@ -2,7 +2,7 @@
 #define RM_AGENT_AT_CAPTURE_CAUSE_H
 
 /*
- * The client's side of errors that wait; capture/14_waiting_reads/9_errors.sql has the steps.
+ * The client's side of errors that wait; capture/reads/errors.sql has the steps.
  */
 
 #include "rm-agent/at/session/run.h"

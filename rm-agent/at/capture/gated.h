@@ -3,7 +3,7 @@
 
 /*
  * Runs a repeated statement behind its gate, which takes the place of the probes of probe.h.
- * capture/14_waiting_reads/7_gate.sql has the steps.
+ * capture/reads/gate.sql has the steps.
  *
  * Rules
  * -----

@@ -3,7 +3,7 @@
 
 /*
  * Decides which statements without an xid are guarded under capture. Such a statement waits for
- * undecided rows as a block's does; see capture/14_outside.sql and statement.h.
+ * undecided rows as a block's does; see capture/reads/outside.sql and statement.h.
  *
  * Rules
  * -----

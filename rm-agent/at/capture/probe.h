@@ -2,7 +2,7 @@
 #define RM_AGENT_AT_CAPTURE_PROBE_H
 
 /*
- * The client's side of reads that wait; capture/14_waiting_reads/4_wait.sql has the steps.
+ * The client's side of reads that wait; capture/reads/wait.sql has the steps.
  * All codes are those of at_run_statement().
  */
 

@@ -637,7 +637,7 @@ static int set_local(struct treaty_at *at, const char *name, const char *prefix,
 				     : E_NOMEM;
 }
 
-/* Shows the xid to the deadlock detector without taking the snapshot; see capture/03_detector.sql. */
+/* Shows the xid to the deadlock detector without taking the snapshot; see capture/locks/detector.sql. */
 static int name_locker(struct treaty_at *at, struct treaty_tx *tx)
 {
 	const struct db_stmt show = { .sql = BYTES("SHOW application_name") };

@@ -5,7 +5,7 @@
  * Refuses the writes of a global transaction that need a declaration: an INSERT into an outbox or
  * a job table, whose readers act before the decision, and one that adds 1 to a bare `version`,
  * which a rollback must advance if it is a counter, and restore if it is data.
- * capture/07_tables/5_undeclared.sql has the same rules for capture.
+ * capture/ddl/undeclared.sql has the same rules for capture.
  */
 
 #include "rm-agent/at/session/wrapped.h"

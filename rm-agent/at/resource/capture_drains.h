@@ -2,7 +2,7 @@
 #define RM_AGENT_AT_RESOURCE_CAPTURE_DRAINS_H
 
 /*
- * The queries that name and list drains (capture/05_drain.sql).
+ * The queries that name and list drains (capture/ddl/drain.sql).
  *
  * A drain's name describes it, so that needs no upgrade of the database's functions:
  *

@@ -1,7 +1,7 @@
 /*
  * A rollback turns back no version: a counter of optimistic locking, or a time of change that an
  * incremental copy follows. Others may have seen the undone value, so the next one must be higher.
- * capture/09_restore/6_versions.sql has the same rules for capture.
+ * capture/phase_two/versions.sql has the same rules for capture.
  */
 
 #include "rm-agent/at/resource/undoing.h"

@@ -20,7 +20,7 @@
 #include <unistd.h>
 
 /*
- * treaty at drain: pauses new global transactions in a database (capture/05_drain.sql, or
+ * treaty at drain: pauses new global transactions in a database (capture/ddl/drain.sql, or
  * tc/cli/mysql/pause.h), and runs a command once the others have ended.
  */
 

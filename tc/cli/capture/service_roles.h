@@ -3,7 +3,7 @@
 
 /*
  * Reports an install's waiting reads and service roles, and resets those roles for an uninstall.
- * capture/15_service_roles.sql does the work.
+ * capture/admin/service_roles.sql does the work.
  */
 
 #include "base/json.h"

@@ -3,7 +3,7 @@
 
 usage: reads.py SOURCE TREATYD TREATY TREATY_PROXY [WORD…]
 
-The sessions send the protocol of capture/14_waiting_reads/4_wait.sql themselves, so that a holder can come
+The sessions send the protocol of capture/reads/wait.sql themselves, so that a holder can come
 and go between any two of its steps. The random test draws COUNT cases with SEED.
 """
 

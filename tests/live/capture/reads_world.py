@@ -1,4 +1,4 @@
-"""Holders and readers that send the protocol of capture/14_waiting_reads themselves, without a coordinator."""
+"""Holders and readers that send the protocol of capture/reads themselves, without a coordinator."""
 
 import itertools
 import re

@@ -303,7 +303,7 @@ def test_the_checks_list_what_needs_a_declaration(s: Shop) -> None:
 
 def test_both_forms_have_one_list_of_words(s: Shop) -> None:
     """The parser reads that file itself, so each product's table must be refused by both."""
-    source = Path(w.source, "capture/07_tables/4_queue_words.sql").read_text(encoding="ascii")
+    source = Path(w.source, "capture/ddl/queue_words.sql").read_text(encoding="ascii")
     products = re.findall(r"\b[a-z]{8,}\b", source.partition("'tables'")[2].partition("}")[0])
     check("the list has the products", len(products) > 10, products)
     s.sql(";".join(f"CREATE TABLE _{name} (id int PRIMARY KEY)" for name in products))

@@ -397,7 +397,7 @@ func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
 	return nil
 }
 
-// nameLocker shows the xid to the deadlock detector without taking the snapshot; see capture/03_detector.sql.
+// nameLocker shows the xid to the deadlock detector without taking the snapshot; see capture/locks/detector.sql.
 func nameLocker(ctx context.Context, conn Conn, xid string) error {
 	const prefix, xidMax = "treaty lock ", 51
 	name, err := conn.Query(ctx, "SHOW application_name")

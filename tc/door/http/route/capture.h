@@ -3,7 +3,7 @@
 
 /*
  * Registers an AT branch for a client that writes to PostgreSQL without an agent. The
- * database has made the body (capture/12_direct.sql), and the branch equals an agent's.
+ * database has made the body (capture/phase_one/direct.sql), and the branch equals an agent's.
  */
 
 #include "tc/door/http/api.h"

@@ -174,7 +174,7 @@ class Link(ABC):
         return self.status() is Status.OPEN or self.status() is Status.IDLE and not self.autocommits()
 
     async def name_locker(self, xid: str) -> None:
-        """Shows the xid to the deadlock detector without taking the snapshot; see capture/03_detector.sql."""
+        """Shows the xid to the deadlock detector without taking the snapshot; see capture/locks/detector.sql."""
         sql, name = f"SET LOCAL application_name = '{_LOCKER}{xid[-51:]}'", self.setting("application_name") or ""
         if not name.startswith(_LOCKER):
             sql += "; SET LOCAL treaty.application_name = E'" + name.replace("\\", "\\\\").replace("'", "''") + "'"

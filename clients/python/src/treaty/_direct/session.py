@@ -498,7 +498,7 @@ class Session:
                 raise
 
     async def _run_pipelined(self, binding: Binding, sql: str, text: Text, pipeline: Pipeline) -> bool:
-        """One attempt at a write in autocommit, as capture/12_direct.sql shows. False if _step() must run it."""
+        """One attempt at a write in autocommit, as capture/phase_one/direct.sql shows. False if _step() must run it."""
         xid = binding.xid
         if not (xid and text.writes and not text.lock and self._needs_wrapper(text)):
             return False

@@ -363,7 +363,7 @@ final class DirectSession extends Session {
         return error -> awaitCauses(error, text, sent, () -> null);
     }
 
-    /** Shows the xid to the deadlock detector without taking the snapshot; see capture/03_detector.sql. */
+    /** Shows the xid to the deadlock detector without taking the snapshot; see capture/locks/detector.sql. */
     private void nameLocker(String xid) throws SQLException {
         String prefix = "treaty lock ";
         String name = query("SHOW application_name");

@@ -83,7 +83,7 @@ DECLARE
   ignored text;
 BEGIN
   IF pg_catalog.starts_with(pg_catalog.current_setting('application_name'), 'treaty lock ') THEN
-    ignored := pg_catalog.set_config('application_name', -- see 03_detector.sql
+    ignored := pg_catalog.set_config('application_name', -- see locks/detector.sql
       pg_catalog.current_setting('treaty.application_name', true), true);
   END IF;
   -- libtreaty sets treaty.direct. The proxy does not, because it is strict itself.

@@ -84,7 +84,7 @@ CREATE OR REPLACE FUNCTION treaty_at.current_xid() RETURNS text LANGUAGE sql STA
   SELECT coalesce(pg_catalog.current_setting('treaty.xid', true), '')
 $$;
 
--- Whether the local transaction has no xid, and its statements wait all the same (14_outside.sql).
+-- Whether the local transaction has no xid, and its statements wait all the same (reads/outside.sql).
 CREATE OR REPLACE FUNCTION treaty_at.is_outside() RETURNS boolean LANGUAGE sql STABLE AS $$
   SELECT treaty_at.current_xid() = ''
      AND coalesce(pg_catalog.current_setting('treaty.outside', true), '') IN ('writes', 'reads')
@@ -101,7 +101,7 @@ CREATE OR REPLACE FUNCTION treaty_at.own_xid() RETURNS text LANGUAGE sql STABLE 
                   pg_catalog.current_setting('treaty.outside_of', true), '')
 $$;
 
--- Whether its locking reads leave kept locks (14_kept_locks.sql).
+-- Whether its locking reads leave kept locks (reads/kept_locks.sql).
 CREATE OR REPLACE FUNCTION treaty_at.wants_kept_locks() RETURNS boolean LANGUAGE sql STABLE AS $$
   SELECT pg_catalog.current_setting('treaty.keeps', true) IS NOT DISTINCT FROM 'on' AND treaty_at.current_xid() <> ''
 $$;

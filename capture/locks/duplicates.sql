@@ -1,4 +1,4 @@
--- Makes an INSERT wait for an undecided duplicate, in a global transaction or as 14_outside.sql has it.
+-- Makes an INSERT wait for an undecided duplicate, in a global transaction or as reads/outside.sql has it.
 --
 -- A row that ON CONFLICT skips fires no AFTER trigger. So a BEFORE trigger waits for the duplicates
 -- that it can see, and leaves a note. The next row, or the end of the statement, reads that note.

@@ -1,5 +1,5 @@
 -- Phase two. It ends all of a global transaction's branches in this database at once.
--- This file has the commit and the operators' functions, and 11_undo.sql the rollback.
+-- This file has the commit and the operators' functions, and phase_two/undo.sql the rollback.
 
 -- Waits for a branch that is registered and has not committed yet.
 CREATE OR REPLACE FUNCTION treaty_at.await_branches(me text) RETURNS boolean LANGUAGE plpgsql AS $$

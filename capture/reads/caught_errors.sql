@@ -1,4 +1,4 @@
--- Makes an error that a routine's handler has caught wait as the client's own does (9_errors.sql). The handler
+-- Makes an error that a routine's handler has caught wait as the client's own does (reads/errors.sql). The handler
 -- may have turned it into a result, such as "paid already".
 --
 -- The extension sees each such error. Without it, only the server's row counters show that a write was taken

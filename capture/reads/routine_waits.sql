@@ -2,7 +2,7 @@
 -- hook sees those statements itself.
 --
 -- These settings last as long as the local transaction:
---   treaty.uses    the uses (8_routines.sql) since the last settle_uses(). Its members `seen` and `seen_at` are
+--   treaty.uses    the uses (reads/routines.sql) since the last settle_uses(). Its members `seen` and `seen_at` are
 --                  a snapshot from before their first statement, and that statement's time. With a handler,
 --                  `lost` and `scans` are lost_writes() and scan_counts() from that time
 --   treaty.waited  for each table's oid, the keys of the rows that treaty_at.wait() has passed since then

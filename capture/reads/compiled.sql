@@ -1,7 +1,7 @@
 -- Runs a result of compile_text() with the statement's parameters, which the client sends as texts.
 --
 -- A compiled probe never waits. If it finds an image, fails or is outdated, the statement is explained
--- with its values, and goes on as in 4_wait.sql. So a generic plan causes no new wait.
+-- with its values, and goes on as in reads/wait.sql. So a generic plan causes no new wait.
 --
 --   treaty.since  a snapshot from before the next statement; enter() notes the first
 

@@ -1,5 +1,5 @@
 -- Compiles a text's probe, so that probe_sql() runs once for a pool, and the planner once for a
--- session. 6_compiled.sql runs the result, and clients/README.md has the client's steps.
+-- session. reads/compiled.sql runs the result, and clients/README.md has the client's steps.
 
 -- Changes with each DDL, and is NULL from a DDL to an agent's next round. It is the time of the first
 -- round that has found the present schema, in microseconds.
@@ -163,7 +163,7 @@ END $$;
 -- `declared` has the types that the driver gives the parameters, or 0. A client reads only these members:
 --   types      the oids of the parameters' types
 --   plain      whether after_text() alone will do
---   gate       for a plain read or a write: null, or a text that takes the place of this one and its probes (7_gate.sql)
+--   gate       for a plain read or a write: null, or a text that takes the place of this one and its probes (reads/gate.sql)
 --   read_gate  the same for any other read
 --   by_key     whether it writes at most one row, whose lock then guards it
 --

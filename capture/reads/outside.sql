@@ -26,7 +26,7 @@ BEGIN
   RETURN false;
 END $$;
 
--- A deferred constraint has failed a COMMIT without an xid. This takes the steps of 14_waiting_reads/9_errors.sql
+-- A deferred constraint has failed a COMMIT without an xid. This takes the steps of reads/errors.sql
 -- in a transaction of its own, and so always raises an error.
 CREATE OR REPLACE FUNCTION treaty_at.after_failed_commit(own text, error text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN

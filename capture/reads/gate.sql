@@ -1,5 +1,5 @@
 -- A gate is a condition inside the client's own statement, which takes the place of its probes. It has that
--- statement's snapshot, never waits, and parses no image. 7_gate_text.sql writes it:
+-- statement's snapshot, never waits, and parses no image. reads/gate_text.sql writes it:
 --
 --   SELECT * FROM (the text) WHERE CASE WHEN its meaning is unchanged AND terms THEN true ELSE shut() END
 --   UPDATE … WHERE (the text's condition) AND (SELECT open_write(…, terms))
@@ -163,7 +163,7 @@ BEGIN
   RETURN FOUND;
 END $$;
 
--- The same for the tagged column in this slot (06_tags.sql). It reads no image unless a tag fits.
+-- The same for the tagged column in this slot (reads/tags.sql). It reads no image unless a tag fits.
 CREATE OR REPLACE FUNCTION treaty_at.tags_are_clear(target oid, own_layout bigint, slot int, fields text[])
 RETURNS boolean LANGUAGE plpgsql STABLE PARALLEL RESTRICTED SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$

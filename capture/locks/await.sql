@@ -129,7 +129,7 @@ END $$;
 -- Returns when the holder has released its locks. The waiter may hold row locks that the holder
 -- needs, so it gives way as soon as it blocks the holder or a rollback, or the holder rolls back.
 -- Longer cycles, and those across databases, are invisible here, so a wait that could be part of
--- one lasts a second, unless the coordinator will detect them (03_detector.sql).
+-- one lasts a second, unless the coordinator will detect them (locks/detector.sql).
 --
 -- With treaty.queue, the client would rather queue for the row at the coordinator than hold a
 -- connection. It waits only for a holder that has had the row for under 100 ms, so a slow holder

@@ -142,7 +142,7 @@ END $$;
 -- A new rule needs no lock of ours. The server's own lock has kept writers out, or else its
 -- validation has seen every row but those of the present holders.
 --
--- A rename takes no lock on the tables that spell the name, so 08_renames.sql keeps their branches
+-- A rename takes no lock on the tables that spell the name, so ddl/renames.sql keeps their branches
 -- out. If the facts are unknown, the table is locked, also against writers outside global
 -- transactions: one that is under way would go on with the old trigger, and could miss later locks.
 CREATE OR REPLACE FUNCTION treaty_at.guard_change(rel regclass, old text[], new text[])

@@ -7,7 +7,7 @@
 --   U COLUMNS         the columns of the unique indexes
 --   I NAMES           those indexes
 --   S COLUMNS         one of sought_keys()
---   T COLUMNS / LAYOUT  the tagged columns (06_tags.sql)
+--   T COLUMNS / LAYOUT  the tagged columns (reads/tags.sql)
 --   G                 an image lacks generated columns
 --   R / LOCK          the row's lock
 --   N COLUMNS / LOCK  a rule of lock_rules() that needs a lock for NEW; n for OLD. H and h hold one.

@@ -314,4 +314,4 @@ BEGIN
 END $$;
 
 SELECT treaty_at.set_up();
-SELECT treaty_at.set_internal(false); -- 01_schema.sql has set it
+SELECT treaty_at.set_internal(false); -- schema/tables.sql has set it

@@ -1,7 +1,7 @@
 -- Keeps a locking read's row locks, and advisory locks, until the decision. README.md has the stored form.
 --
 -- No trigger fires for a row lock, and SQL cannot list a transaction's row locks. So the statement's
--- plan gives a query for the rows that it may have locked (14_lock_searches.sql), and has_lock() tests each.
+-- plan gives a query for the rows that it may have locked (reads/lock_searches.sql), and has_lock() tests each.
 --
 -- These settings last as long as the local transaction:
 --   treaty.keeps    'on' if the client wants this; it says so when it joins

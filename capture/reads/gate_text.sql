@@ -1,4 +1,4 @@
--- Writes a text with its gate (7_gate.sql), from the disguised plan of compile_text().
+-- Writes a text with its gate (reads/gate.sql), from the disguised plan of compile_text().
 --
 -- The result must stay valid after any DDL that leaves the text valid. So it names no type of a parameter, and
 -- no table or column that the text does not name.

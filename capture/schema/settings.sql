@@ -42,7 +42,7 @@ CREATE OR REPLACE FUNCTION treaty_at.is_in_use() RETURNS boolean LANGUAGE sql ST
   SELECT treaty_at.settings() ->> 'mode' IN ('on', 'stopping')
 $$;
 
--- Whether capture itself gives this login the settings of a service role; see 15_service_roles.sql.
+-- Whether capture itself gives this login the settings of a service role; see admin/service_roles.sql.
 -- Without such roles the planner reduces this to a constant.
 CREATE OR REPLACE FUNCTION treaty_at.is_enforced(login name DEFAULT session_user) RETURNS boolean
 LANGUAGE sql STABLE AS $$

@@ -4,7 +4,7 @@
 --   ROLLBACK TO its innermost savepoint, or else ROLLBACK AND CHAIN
 --   the join
 --   SELECT treaty_at.after_error(the error)
---   the statement's first probe again (4_wait.sql), if it has a plan or is a CALL or DO
+--   the statement's first probe again (reads/wait.sql), if it has a plan or is a CALL or DO
 --   SELECT treaty_at.fail_again()
 --
 -- One of the last three fails, which aborts the local transaction again. If that is a conflict, it takes the place

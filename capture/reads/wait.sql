@@ -1,6 +1,6 @@
 -- Makes a statement wait for the undecided changes that fit its conditions. The client sends:
 --
---   EXPLAIN (VERBOSE, FORMAT JSON) the statement, with its parameters, or 4_explain.sql if it has literals
+--   EXPLAIN (VERBOSE, FORMAT JSON) the statement, with its parameters, or reads/explain.sql if it has literals
 --   SELECT treaty_at.before_read(that plan)
 --   the statement
 --   SELECT treaty_at.after_read(), if before_read() has returned true

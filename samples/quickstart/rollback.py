@@ -16,11 +16,16 @@ with treaty.outside():  # the setup belongs to no global transaction
         db.execute("CREATE TABLE IF NOT EXISTS demo_account (id text PRIMARY KEY, balance int)")
         db.execute("INSERT INTO demo_account VALUES (%s, 100) ON CONFLICT DO NOTHING", [name])
 show("before")
+
+
+def transfer() -> None:
+    bank_a.execute("UPDATE demo_account SET balance = balance - 30 WHERE id = 'ann'")
+    bank_b.execute("UPDATE demo_account SET balance = balance + 30 WHERE id = 'bob'")
+    show("during")  # each database has committed: 70 and 130
+    raise RuntimeError("payment declined")
+
+
 try:
-    with treaty.transaction("transfer"):
-        bank_a.execute("UPDATE demo_account SET balance = balance - 30 WHERE id = 'ann'")
-        bank_b.execute("UPDATE demo_account SET balance = balance + 30 WHERE id = 'bob'")
-        show("during")  # each database has committed: 70 and 130
-        raise RuntimeError("payment declined")  # Treaty restores both: 100 and 100
+    treaty.retry("transfer", transfer)  # one global transaction, repeated after a conflict
 except RuntimeError:
-    show("after ")
+    show("after ")  # Treaty has restored both: 100 and 100

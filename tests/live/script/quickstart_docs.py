@@ -8,7 +8,6 @@ import os
 import re
 import subprocess
 import sys
-import textwrap
 from pathlib import Path
 
 import doc_page
@@ -30,7 +29,7 @@ def main(source: str, build: str) -> int | str:
     sample = Path(source, "samples/quickstart")
     script = (sample / "rollback.py").read_text()
     (excerpt,) = re.findall(r"(?ms)^```python\n(.*?)^```", Path(source, "README.md").read_text())
-    if textwrap.indent(excerpt, "    ") not in script:
+    if excerpt not in script:
         return f"README.md differs from {sample}/rollback.py"
     done = subprocess.run(
         [sample / "run"],

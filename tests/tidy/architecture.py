@@ -17,8 +17,12 @@ def read(root: str, path: str) -> str:
         return f.read()
 
 
-def defines(code: str, name: str) -> bool:
+def defines(path: str, code: str, name: str) -> bool:
     """Whether `name()` or `name[]` has a body there."""
+    if path.endswith(".py"):
+        return re.search(rf"\bdef {name[:-2]}[(\[]", code) is not None
+    if path.endswith(".sql"):
+        return f"REPLACE FUNCTION treaty_at.{name[:-1]}" in code
     if name.endswith("[]"):
         return re.search(rf"\b{name[:-2]}\[.*?\] = {{", code) is not None
     return re.search(rf"^\w[^;{{}}]*\b{name[:-2]}\([^;{{}}]*\)\n{{", code, re.M) is not None
@@ -43,14 +47,14 @@ def main(root: str) -> int:
             "brokers/README.md",
         )
     )
-    places = re.findall(r"`(\w+(?:\(\)|\[\]))`[^|]*\| `([\w/.-]+\.c)`", page)
+    places = re.findall(r"`(\w+(?:\(\)|\[\]))`[^|]*\| `([\w/.-]+\.(?:c|py|sql))`", page)
     folders = re.findall(r"`((?:[\w-]+/)+)`", page)
     if len(places) < 20 or len(folders) < 20:
         sys.exit(f"architecture.py: only {len(places)} functions and {len(folders)} folders were found")
     wrong = [
         f"{name} is not defined in {path}"
         for name, path in places
-        if not os.path.exists(os.path.join(root, path)) or not defines(read(root, path), name)
+        if not os.path.exists(os.path.join(root, path)) or not defines(path, read(root, path), name)
     ]
     rooms = folders_of(root)
     wrong += [

@@ -7,9 +7,9 @@
  */
 
 static const char intro[] =
-	"# SQL statements in AT mode\n"
+	"# SQL statements with the parser\n"
 	"\n"
-	"[AT mode](../guides/at.md) applies these rules only in a global transaction. "
+	"[The parser](../guides/proxy.md#the-parser) applies these rules only in a global transaction. "
 	"[Capture](../guides/capture.md#what-is-not-undone) has a much shorter list.\n"
 	"\n"
 	"## Ten common refusals\n"

@@ -296,8 +296,8 @@ def test_capture_explains_one_statement_and_runs_none(w: CaptureWorld) -> None:
 
 def documented(w: CaptureWorld) -> tuple[dict[str, list[str]], dict[str, list[str]]]:
     """The first cells of each function's row, and of each table's."""
-    page = Path(w.source, "docs/reference/at-limits.md").read_text(encoding="utf-8")
-    section = page.partition("### Who may call capture's functions")[2].partition("\n#")[0]
+    page = Path(w.source, "docs/reference/capture-limits.md").read_text(encoding="utf-8")
+    section = page.partition("## Who may call capture's functions")[2].partition("\n#")[0]
     functions, tables = (
         {
             name: cells

@@ -472,6 +472,11 @@ MUST_CHECK int agent_resource_add(struct treaty *t, struct bytes resource,
 /* Tells the coordinator of a resource that was withheld. E_NOTFOUND, E_CLOSED, E_NOMEM. */
 MUST_CHECK int agent_resource_announce(struct treaty *t, struct bytes resource);
 
+/* Tells the coordinator whether the resource's server has become read-only, if that is news. */
+MUST_CHECK int agent_resource_set_read_only(struct treaty *t,
+					    struct bytes resource,
+					    bool is_read_only);
+
 /* The ctx of a resource, or NULL. The caller knows that it is not removed
  * meanwhile. */
 void *agent_resource_find(struct treaty *t, struct bytes resource);

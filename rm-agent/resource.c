@@ -56,30 +56,34 @@ static int tell(struct treaty *t)
 		mem_array(&mem_heap, r->resources.count + 1, sizeof *ids);
 	struct map_node *n = NULL;
 	struct buf names;
-	size_t i = 0, names_len = 0;
+	size_t i = 0, n_read_only = 0, names_len = 0;
 	int rc;
 
 	if (!ids)
 		return E_NOMEM;
 	buf_init(&names, &mem_heap);
-	while ((n = map_next(&r->resources, n))) {
-		const struct resource *s =
-			CONTAINER_OF(n, struct resource, node);
+	/* The read-only ones come last. */
+	for (int pass = 0; pass <= 1; pass++) {
+		while ((n = map_next(&r->resources, n))) {
+			const struct resource *s =
+				CONTAINER_OF(n, struct resource, node);
 
-		/* See xa/stand_in.h. */
-		if (s->handler.withheld && s->mode == MODE_XA)
-			session_stand_in(t->agent->session);
-		if (s->handler.withheld)
-			continue;
-		ids[i++] = bytes_of(s->id);
-		sql_summary_put_database(&names, s->handler.database);
-		if (s->handler.database.len > 0)
-			names_len = names.len;
+			/* See xa/stand_in.h. */
+			if (s->handler.withheld && s->mode == MODE_XA)
+				session_stand_in(t->agent->session);
+			if (s->handler.withheld || s->is_read_only != pass)
+				continue;
+			ids[i++] = bytes_of(s->id);
+			n_read_only += s->is_read_only;
+			sql_summary_put_database(&names, s->handler.database);
+			if (s->handler.database.len > 0)
+				names_len = names.len;
+		}
 	}
 	rc = buf_error(&names);
 	if (rc == OK)
 		rc = session_named_resources(
-			t->agent->session, ids, i,
+			t->agent->session, ids, i, n_read_only,
 			(struct bytes){ names.data, names_len }, clock_ms());
 	buf_fini(&names);
 	mem_free(&mem_heap, ids);
@@ -169,6 +173,27 @@ int agent_resource_announce(struct treaty *t, struct bytes id)
 		s->handler.withheld = false;
 		rc = tell(t);
 		s->handler.withheld = rc != OK;
+	}
+	handle_unlock(t);
+	handle_leave(t);
+	return rc;
+}
+
+int agent_resource_set_read_only(struct treaty *t, struct bytes id,
+				 bool is_read_only)
+{
+	struct resource *s;
+	int rc = handle_enter(t);
+
+	if (rc != OK)
+		return rc;
+	handle_lock(t);
+	s = resource_find(&t->agent->runner, id);
+	if (s && s->is_read_only != is_read_only) {
+		s->is_read_only = is_read_only;
+		rc = tell(t);
+		if (rc != OK)
+			s->is_read_only = !is_read_only;
 	}
 	handle_unlock(t);
 	handle_leave(t);

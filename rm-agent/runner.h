@@ -40,6 +40,7 @@ struct resource {
 	struct agent_handler handler;
 	void *ctx;
 	unsigned running;
+	bool is_read_only;
 	uint8_t database[]; /* of .handler */
 };
 

@@ -99,7 +99,8 @@ static bool valid(const struct session_config *c)
 /* A hello with a new number, so that a welcome for an older one, which did not
  * know all resources, is not taken for this one's. */
 static int make_hello(struct session *s, const struct bytes *ids, size_t n,
-		      struct bytes databases, struct buf *out)
+		      size_t n_read_only, struct bytes databases,
+		      struct buf *out)
 {
 	const struct msg m = {
 		.type = MSG_HELLO,
@@ -114,6 +115,7 @@ static int make_hello(struct session *s, const struct bytes *ids, size_t n,
 		.signs = proof_wanted(&s->proof),
 		.list = ids,
 		.n_list = n,
+		.count = n_read_only,
 	};
 
 	buf_init(out, s->mem);
@@ -159,7 +161,7 @@ int session_new(struct session **out, const struct mem *mem,
 	if (!s->application || !s->instance)
 		rc = E_NOMEM;
 	if (rc == OK) {
-		rc = make_hello(s, NULL, 0, BYTES(""), &hello);
+		rc = make_hello(s, NULL, 0, 0, BYTES(""), &hello);
 		use_hello(s, &hello);
 	}
 	if (rc == OK)
@@ -313,14 +315,15 @@ static bool has_consumer(const struct bytes *ids, size_t n)
 int session_resources(struct session *s, const struct bytes *ids, size_t n,
 		      uint64_t now_ms)
 {
-	return session_named_resources(s, ids, n, BYTES(""), now_ms);
+	return session_named_resources(s, ids, n, 0, BYTES(""), now_ms);
 }
 
 int session_named_resources(struct session *s, const struct bytes *ids,
-			    size_t n, struct bytes databases, uint64_t now_ms)
+			    size_t n, size_t n_read_only,
+			    struct bytes databases, uint64_t now_ms)
 {
 	struct buf hello;
-	int rc = make_hello(s, ids, n, databases, &hello);
+	int rc = make_hello(s, ids, n, n_read_only, databases, &hello);
 
 	if (rc != OK) {
 		buf_fini(&hello);

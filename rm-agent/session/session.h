@@ -124,9 +124,11 @@ MUST_CHECK int session_done(struct session *s, const struct msg *m);
  * nothing changed. */
 MUST_CHECK int session_resources(struct session *s, const struct bytes *ids,
 				 size_t n, uint64_t now_ms);
-/* The same with their databases; see sql_summary_put_database(). */
+/* The same with their databases; see sql_summary_put_database(). The last `n_read_only` are on
+ * read-only servers. */
 MUST_CHECK int session_named_resources(struct session *s,
 				       const struct bytes *ids, size_t n,
+				       size_t n_read_only,
 				       struct bytes databases, uint64_t now_ms);
 /* From the next session_resources(), hellos ask for the XA branches of programs that have gone. */
 void session_stand_in(struct session *s);

@@ -279,6 +279,7 @@ struct peer_up {
 	 * passed over: origins are called, they are nobody's to offer. */
 	const struct bytes *resources;
 	size_t n_resources;
+	size_t n_read_only; /* so many at their end are on read-only servers */
 	struct bytes databases; /* their names in order, each ended by a tab */
 	bool stands_in; /* for the XA programs of those databases; see peers.h */
 	bool has_problem; /* it has reported one, such as a lost database */

@@ -351,6 +351,9 @@ void core_gone_peers(const struct core *c, uint64_t wall_ms,
 MUST_CHECK int core_peer_resources(const struct core *c, uint64_t peer,
 				   bool (*each)(void *ctx, struct bytes name),
 				   void *ctx);
+/* Whether a connected agent reports that resource's server as read-only. */
+bool core_peer_is_read_only(const struct core *c, uint64_t peer,
+			    struct bytes resource);
 
 /* What transactions wait for, now that they are decided. */
 struct resource_view {

@@ -495,6 +495,15 @@ int core_peer_resources(const struct core *c, uint64_t peer,
 	return E_NOTFOUND;
 }
 
+bool core_peer_is_read_only(const struct core *c, uint64_t peer,
+			    struct bytes resource)
+{
+	(void)c;
+	(void)peer;
+	(void)resource;
+	return false;
+}
+
 void core_machines(const struct core *c,
 		   bool (*each)(void *ctx, struct machine_view), void *ctx)
 {

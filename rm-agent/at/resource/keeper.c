@@ -353,6 +353,23 @@ static void offer_once_writable(struct at_resource *r)
 		first->awaits_primary = false;
 }
 
+/* A demoted server's resource stays offered, so that a transaction which has no other agent
+ * learns why it waits. The coordinator prefers other agents, and does not count this one. */
+static void report_demotion(struct at_resource *first)
+{
+	struct treaty *t = first->link.treatyd;
+	bool has_standby = false, has_primary = false;
+
+	if (!t || agent_resource_find(t, bytes_of(first->id)) != first)
+		return;
+	for (struct at_resource *r = first; r; r = identity_next(r->identity)) {
+		has_standby |= identity_is_standby(r->identity);
+		has_primary |= identity_version(r->identity) != 0;
+	}
+	(void)!agent_resource_set_read_only(t, bytes_of(first->id),
+					    has_standby && !has_primary);
+}
+
 bool keeper_nap(struct at_resource *r, uint64_t ms)
 {
 	struct timespec t;
@@ -503,6 +520,7 @@ static void *keep(void *arg)
 		watch_tables(r, &duties[DUTY_TABLES], &checked_ms);
 		watch_list(r, &duties[DUTY_LIST], &listed_ms);
 		watch_reachability(r, duties);
+		report_demotion(r);
 		offer_once_writable(r);
 		resource_trim_pool(r, POOL_MAX, POOL_BURST_MS);
 		(void)keeper_nap(r, pause_ms);

@@ -341,8 +341,8 @@ static void resource_free(void *ctx)
 	if (!r)
 		return;
 	identity_stop(r->identity);
+	keeper_stop(r); /* first, because it walks the chain */
 	resource_free(identity_next(r->identity));
-	keeper_stop(r);
 	while ((db = idle(r)))
 		db_free(db);
 	at_resource_release(r);

@@ -77,6 +77,14 @@ int core_peer_resources(const struct core *c, uint64_t peer,
 	return OK;
 }
 
+bool core_peer_is_read_only(const struct core *c, uint64_t peer,
+			    struct bytes resource)
+{
+	const struct peer *p = peers_find(&c->peers, peer);
+
+	return p && peer_is_read_only(p, resource);
+}
+
 void core_resources_named(const struct core *c, const struct gtx_filter *filter,
 			  struct buf *ids)
 {

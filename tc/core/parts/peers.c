@@ -24,6 +24,7 @@ struct peer_link {
 	struct resource *resource;
 	bool stands_in; /* counts neither in n_own nor as an offer */
 	bool doubted;
+	bool is_read_only;
 	bool failed; /* its last answer */
 };
 
@@ -437,6 +438,14 @@ void peer_resources(const struct peer *p,
 			return;
 }
 
+bool peer_is_read_only(const struct peer *p, struct bytes resource)
+{
+	LIST_EACH(node, &p->links)
+		if (bytes_equal(LINK_OF_PEER(node)->resource->name, resource))
+			return LINK_OF_PEER(node)->is_read_only;
+	return false;
+}
+
 /* The newest healthy connection of the instance that can do it. */
 static struct peer *find_instance(const struct peers *ps,
 				  const struct lane *lane,
@@ -680,6 +689,7 @@ static int stage_links(struct peers *ps, const struct peer_up *up,
 			discard_links(ps, links);
 			return E_NOMEM;
 		}
+		link->is_read_only = up->n_resources - i <= up->n_read_only;
 		list_append(links, &link->of_peer);
 	}
 	/* They come last, so that link_all() prefers an offer of the same resource. */
@@ -694,7 +704,8 @@ static int stage_links(struct peers *ps, const struct peer_up *up,
 		list_append(links, &link->of_peer);
 	}
 	LIST_EACH(node, links)
-		LINK_OF_PEER(node)->doubted = up->has_problem;
+		LINK_OF_PEER(node)->doubted =
+			up->has_problem || LINK_OF_PEER(node)->is_read_only;
 	return OK;
 }
 

@@ -19,6 +19,7 @@
  *    of that resource succeeds there or it comes anew. It gets nothing that a sound peer
  *    serves: one that is not doubted, not suspect, and whose last such command succeeded.
  *    If all of an application's own peers are doubted, others serve its AT lanes.
+ *    A peer is also doubted for a resource whose server it reports as read-only.
  *  - A resource that is an origin ("http://…") is nobody's to offer, or an agent
  *    could take other services' calls. While there are lanes of it, it has a
  *    peer of its own, made up (peer_is_url), that takes what is in them, whatever
@@ -124,6 +125,7 @@ void peers_limit(struct peers *ps, size_t peers_max, size_t in_flight_max);
 /* What a peer can do, in no order; ends when `each` returns false. */
 void peer_resources(const struct peer *p,
 		    bool (*each)(void *ctx, struct bytes name), void *ctx);
+bool peer_is_read_only(const struct peer *p, struct bytes resource);
 
 struct peer *peers_find(const struct peers *ps, uint64_t id);
 /* Whether a peer offers the resource, or a lane needs it. */

@@ -35,6 +35,7 @@ static int up_of(struct event *out, const struct msg *m, uint64_t peer,
 				    .address = bytes_of(address),
 				    .resources = m->list,
 				    .n_resources = m->n_list,
+				    .n_read_only = m->count,
 				    .databases = m->sql,
 				    .stands_in = m->existed,
 				    .has_problem = m->text.len > 0 };

@@ -17,7 +17,7 @@ import threading
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from urllib.parse import urlsplit
+from urllib.parse import urlencode, urlsplit
 
 sys.dont_write_bytecode = True
 sys.path.append(sys.argv[1] + "/clients/python/src")
@@ -369,7 +369,14 @@ def durable_commits():
 
 
 def a_read_only_server_and_an_asynchronous_target():
+    resource = w.sql(w.dsn[MY], "SELECT DISTINCT resource FROM undo_log_identity")
+
+    def await_count(n):
+        path = f"agents/count?{urlencode({'resource': resource})}"
+        until(f"the doctor would count {n} agents", lambda: w.tc.api(path)["count"] == n)
+
     with proxied(*SAFE_PROXY) as dsn:
+        await_count(2)
         w.sql(w.dsn[MY], "SET GLOBAL read_only = ON")
         late = w.proxy(*SAFE_PROXY, databases=[w.dsn[MY]])
         for each in dsn, MY_SHOP:
@@ -377,6 +384,7 @@ def a_read_only_server_and_an_asynchronous_target():
             check("it names the cause", "it is read-only" in not_ok(each)["no_agent"]["what"])
         until("the late proxy is connected", lambda: len(w.tc.api("agents")["agents"]) == len(agents) + 2)
         await_agents(len(agents) + 1)
+        await_count(0)
         xid = w.begin()
         for start, is_refused in ("", False), (f"SET treaty_xid = '{xid}';", True):
             argv = client_command(with_port(MY_SHOP, late.ports[MY]))
@@ -386,6 +394,7 @@ def a_read_only_server_and_an_asynchronous_target():
         w.finish(xid, "rollback")
         w.sql(w.dsn[MY], "SET GLOBAL read_only = OFF")
         await_agents(len(agents) + 2)
+        await_count(3)
         late.stop()
         await_agents(len(agents) + 1)
     address = f"127.0.0.1:{urlsplit(w.dsn[MY]).port}"

@@ -168,6 +168,30 @@ static void test_who_reports_a_problem_is_the_last_resort(void **state)
 	rig_stop(&r);
 }
 
+static void test_an_agent_on_a_read_only_server_is_the_last_resort(void **state)
+{
+	const struct bytes resources[] = { BYTES("S"), BYTES("R") };
+	const struct peer_up u = { .peer = 1,
+				   .application = BYTES("app"),
+				   .instance = BYTES("i1"),
+				   .resources = resources,
+				   .n_resources = 2,
+				   .n_read_only = 1 };
+	struct peer *demoted, *good;
+	struct rig r;
+
+	(void)state;
+	rig_start(&r);
+	assert_int_equal(peers_up(&r.ps, &u, &demoted), OK);
+	assert_true(peer_is_read_only(demoted, BYTES("R")));
+	assert_false(peer_is_read_only(demoted, BYTES("S")));
+	assert_ptr_equal(answer_next(&r, demoted), demoted);
+	good = up(&r, 2, "R");
+	for (int i = 0; i < 5; i++)
+		assert_ptr_equal(answer_next(&r, NULL), good);
+	rig_stop(&r);
+}
+
 static void test_another_application_takes_over_only_at_branches(void **state)
 {
 	struct peer *cut, *other;
@@ -468,6 +492,8 @@ int main(void)
 		cmocka_unit_test(
 			test_who_becomes_suspect_hands_on_what_it_was_woken_for),
 		cmocka_unit_test(test_who_reports_a_problem_is_the_last_resort),
+		cmocka_unit_test(
+			test_an_agent_on_a_read_only_server_is_the_last_resort),
 		cmocka_unit_test(
 			test_another_application_takes_over_only_at_branches),
 		cmocka_unit_test(test_nothing_waits_that_somebody_may_take),

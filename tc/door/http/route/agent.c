@@ -366,7 +366,8 @@ static bool count_peer(void *ctx, struct peer_view peer)
 {
 	struct agent_count *count = ctx;
 
-	if (!peer.suspect)
+	if (!peer.suspect &&
+	    !core_peer_is_read_only(count->core, peer.peer, count->resource))
 		REQUIRE(core_peer_resources(count->core, peer.peer,
 					    count_resource, count) == OK);
 	return true;

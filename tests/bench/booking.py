@@ -25,7 +25,7 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 
 sys.dont_write_bytecode = True
-from measure import ROOT, machine, table  # noqa: E402
+from measure import ROOT, show, table  # noqa: E402
 from transfer import cpu_us  # noqa: E402
 
 sys.path += [str(ROOT / "tests"), str(ROOT / "tests/live/script"), str(ROOT / "tests/clients")]
@@ -143,7 +143,8 @@ def main() -> None:
     parser.add_argument("--server", choices=("mysql", "mariadb"), default="mysql")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=4)
-    args, load = parser.parse_args(), os.getloadavg()[0]
+    parser.add_argument("--page", type=Path, metavar="FILE", help="write the table into this page")
+    args = parser.parse_args()
     builds = {"Baseline": args.baseline.resolve()} if args.baseline else {}
     builds["Treaty"] = args.build.resolve()
     runs: dict[tuple[str, str], list[Run]] = defaultdict(list)
@@ -167,7 +168,7 @@ def main() -> None:
         ratio = f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
         lines.append([language, title, f"{rate:.0f}", *(f"{ms:.1f}" for ms in cpu_ms), ratio])
     headings = ["Language", "Build", "Commits/s", "CPU, ms", "Program", "Database server", "Treaty's daemons"]
-    print(machine(load), table([*headings, "CPU over the first build's"], lines), sep="\n\n")
+    show(table([*headings, "CPU over the first build's"], lines), args.page, "booking figures")
 
 
 if __name__ == "__main__":

@@ -268,7 +268,7 @@ def main():
     if options.page and options.only:
         parser.error("--page needs all rows")
     measure.treaty = str(options.build.resolve() / "bin/treaty")
-    machine, rows = measure.machine(os.getloadavg()[0]), []
+    machine, rows = measure.machine(), []
     with contextlib.ExitStack() as stack:
         b = Bench(stack, options)
         if options.bloat:

@@ -112,7 +112,7 @@ def main() -> None:
     parser.add_argument("--server", choices=("mysql", "mariadb"), default="mysql")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=4)
-    args, load = parser.parse_args(), os.getloadavg()[0]
+    args = parser.parse_args()
     os.environ["SERVERS_MARIADB"] = args.server
     variants = [Variant("Plain SQL"), *[Variant("Old proxy", args.old)] * bool(args.old), Variant("Proxy", args.build)]
     variants += [Variant(f"With `{flags}`", args.build, flags) for flags in args.flags]
@@ -128,7 +128,7 @@ def main() -> None:
     for (rate, keys), figures in runs.items():
         medians = [statistics.median(run.cpu_ms for run in figures[variant]) for variant in variants]
         rows.append([rate, str(keys), *(f"{ms:.1f} ({ms / medians[0]:.1f})" for ms in medians)])
-    print(machine(load), "CPU ms for a checkout, and as a multiple of plain SQL:\n")
+    print(machine(), "CPU ms for a checkout, and as a multiple of plain SQL:\n")
     print(table(["Rate", "Unrelated foreign keys", *(variant.title for variant in variants)], rows))
     for variant, fastest in runs["Full speed", 0].items():
         print(f"{variant.title}: {statistics.median(run.rate for run in fastest):.0f} checkouts/s at full speed")

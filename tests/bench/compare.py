@@ -23,7 +23,6 @@ The capacity measurements (size.py) follow, with --unfinished active transaction
 import argparse
 import contextlib
 import json
-import os
 import random
 import shutil
 import subprocess
@@ -145,7 +144,7 @@ def compare(servers: list[Server], rows: list[Row], seconds: float, rounds: int)
     return found
 
 
-def markdown(found: list[dict[str, Any]], large: dict[str, Any], load: float) -> str:
+def markdown(found: list[dict[str, Any]], large: dict[str, Any]) -> str:
     """The single-coordinator figures of docs/reference/performance.md."""
 
     def line(what, row, runs):
@@ -158,7 +157,7 @@ def markdown(found: list[dict[str, Any]], large: dict[str, Any], load: float) ->
 
     measured = [(Row(**one["row"]), one["runs"]) for one in found]
     parts = [
-        measure.machine(load),
+        measure.machine(),
         measure.table(
             ["Workload", "Clients × in flight", "tx/s", "p50, ms", "p99, ms", "CPU, µs/tx", "fsyncs/tx"],
             [line(row.what, row, runs["new"]) for row, runs in measured if row.what not in NOT_IN_PAGE],
@@ -170,7 +169,6 @@ def markdown(found: list[dict[str, Any]], large: dict[str, Any], load: float) ->
 
 
 def everything(options: argparse.Namespace, build: Path, folder: Path, database: group.Database) -> None:
-    load = os.getloadavg()[0]
     old = build_baseline(build, options.baseline)
     program = build / "bin/treatyd"
     programs = {"new": program, "old": old, "bare": build / "tests/bench/bare"}
@@ -195,7 +193,7 @@ def everything(options: argparse.Namespace, build: Path, folder: Path, database:
     if options.json:
         options.json.write_text(json.dumps({"rows": found, "size": large}), encoding="utf-8")
     if options.page:
-        write_page(options.page, "figures", markdown(found, large, load))
+        write_page(options.page, "figures", markdown(found, large))
 
 
 def main() -> None:

@@ -6,11 +6,13 @@ usage: fleet.py BUILD [cost] [restart]
 Two coordinators, one with the idle connections, take turns under 16 busy clients. Each figure is a median.
 """
 
+import argparse
 import json
 import os
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 from statistics import median
 
@@ -19,6 +21,7 @@ SOURCE = Path(__file__).resolve().parents[2]
 sys.path.append(str(SOURCE / "tests/live/script"))
 from fixture import ENV, Treatyd, check, free_port, select_cases  # noqa: E402
 from kept_connection import allow_open_files, keep_idle, serve_tls  # noqa: E402
+from measure import show, table  # noqa: E402
 
 FLEET, PAIRS, RESTARTS = 5000, 15, 3
 
@@ -33,7 +36,7 @@ def cpu_seconds(tc: Treatyd) -> float:
     )
 
 
-def cost(treatyd: Path, folder: str) -> None:
+def cost(treatyd: Path, folder: str) -> Iterator[list[str]]:
     participants = f"127.0.0.1:{free_port()}"
     flags = "--http-request-timeout=1h", "--http-rate-known=0", f"--http-targets=http://{participants}/"
     alone, crowded, secure = (Treatyd(treatyd, tempfile.mkdtemp(dir=folder), *flags) for _ in range(3))
@@ -43,7 +46,7 @@ def cost(treatyd: Path, folder: str) -> None:
         idle.clear()
         before_kb = resident_kb(tc.start().ready())
         idle += keep_idle(tc, FLEET)
-        print(f"| An idle connection {title} | {(resident_kb(tc) - before_kb) / FLEET:.0f} kB |", flush=True)
+        yield [f"An idle connection {title}", f"{(resident_kb(tc) - before_kb) / FLEET:.0f} kB"]
     secure.kill()
     alone.start().ready()
 
@@ -61,16 +64,12 @@ def cost(treatyd: Path, folder: str) -> None:
     check("the idle connections were kept", all(connection.ask("hold")[0] == 200 for connection in idle))
     for title, runs in ("TCC transactions per second", rates), ("CPU time of each, µs", cpu_us):
         ratio = median(beside / without for beside, without in zip(runs[crowded], runs[alone], strict=True))
-        print(
-            f"| {title} | {median(runs[alone]):.0f} alone, {median(runs[crowded]):.0f} beside the idle connections;"
-            f" ratio in pairs {ratio:.2f} |",
-            flush=True,
-        )
+        yield [title, f"{median(runs[alone]):.0f} alone; {ratio:.2f} times that beside the idle connections"]
     alone.kill()
     crowded.kill()
 
 
-def restart(treatyd: Path, folder: str) -> None:
+def restart(treatyd: Path, folder: str) -> Iterator[list[str]]:
     program = folder + "/clients"
     subprocess.run(["go", "build", "-buildvcs=false", "-o", program, "."], cwd=SOURCE / "tests/bench/fleet", check=True)
     for title in "without TLS", "with TLS":
@@ -90,20 +89,26 @@ def restart(treatyd: Path, folder: str) -> None:
                 runs.append((*map(float, clients.stdout.readline().split()), cpu_seconds(tc)))
         tc.kill()
         seconds, failures, cpu = zip(*runs[1:], strict=True)
-        print(
-            f"| From kill -9 until all clients have committed, {title} | {median(seconds):.1f} s"
-            f" ({median(cpu):.1f} s of CPU time); {sum(failures):.0f} failed |",
-            flush=True,
-        )
+        yield [
+            f"From kill -9 until all clients have committed, {title}",
+            f"{median(seconds):.1f} s ({median(cpu):.1f} s of CPU time); {sum(failures):.0f} failed",
+        ]
 
 
-def main(build: Path, words: list[str]) -> None:
+def main() -> None:
+    parser = argparse.ArgumentParser(usage=__doc__)
+    parser.add_argument("build", type=Path)
+    parser.add_argument("words", nargs="*")
+    parser.add_argument("--page", type=Path, metavar="FILE", help="write the table into this page")
+    args = parser.parse_args()
+    build = args.build.resolve()
     allow_open_files(9000)
-    print(f"Load average: {os.getloadavg()[0]:.0f}\n\n| Subject | Figure |\n|---|---|")
     with tempfile.TemporaryDirectory(prefix="fleet-", dir=build) as folder:
-        for part in select_cases((cost, restart), words):
-            part(build / "bin/treatyd", folder)
+        rows = [
+            row for part in select_cases((cost, restart), args.words) for row in part(build / "bin/treatyd", folder)
+        ]
+    show(table(["Subject", "Figure"], rows), args.page, "fleet figures")
 
 
 if __name__ == "__main__":
-    sys.exit(main(Path(sys.argv[1]).resolve(), sys.argv[2:]) if len(sys.argv) > 1 else __doc__)
+    main()

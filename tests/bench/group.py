@@ -187,7 +187,7 @@ def by_unfinished(program: Path, database: Database, folder: Path, most: int) ->
 def growth(build: Path, database: Database, seconds: float, rounds: int, unfinished: int) -> str:
     """The cluster tables of docs/reference/performance.md."""
     program, folder = build / "bin/treatyd", database.folder.parent
-    tables = [[machine(os.getloadavg()[0])], by_delay(program, database, folder, seconds, rounds)]
+    tables = [[machine()], by_delay(program, database, folder, seconds, rounds)]
     if unfinished:
         tables.append(by_unfinished(program, database, folder, unfinished))
     text = "\n\n".join("\n".join(lines) for lines in tables)

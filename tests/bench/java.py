@@ -27,7 +27,7 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 
 sys.dont_write_bytecode = True
-from measure import ROOT, machine, table  # noqa: E402
+from measure import ROOT, show, table  # noqa: E402
 from transfer import cpu_us  # noqa: E402
 
 sys.path += [str(ROOT / "tests/live/script"), str(ROOT / "tests/clients")]
@@ -281,7 +281,8 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=5)
     parser.add_argument("--warm-up", type=float, default=10, metavar="SECONDS", help="of each program on each path")
-    args, load = parser.parse_args(), os.getloadavg()[0]
+    parser.add_argument("--page", type=Path, metavar="FILE", help="write the table into this page")
+    args = parser.parse_args()
     build = args.build.resolve()
     paths = {commit: class_path(build.parent / "bench/java", commit) for commit in {None, args.old}}
     runs: dict[tuple[str, str, str], list[Run]] = defaultdict(list)
@@ -313,7 +314,7 @@ def main() -> None:
             for database, work, title in rows[:: -1 if turn % 2 else 1]:
                 runs[database, work, title].append(bench.measure(sites[database, title], WORKS[work], args.seconds))
     bases = [title for title in (PLAIN, SEATA, BASELINE) if title in ways]
-    print(machine(load), report(runs, bases), sep="\n\n")
+    show(report(runs, bases), args.page, "java figures")
 
 
 if __name__ == "__main__":

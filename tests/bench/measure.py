@@ -254,18 +254,17 @@ def table(headings, rows):
     return "\n".join([head, "|---" * len(headings) + "|", *body])
 
 
-def machine(load: float) -> str:
+def machine() -> str:
     """The sentence in front of a block of tables."""
     with open("/proc/cpuinfo", encoding="utf-8") as f:
         processor = next(line.split(": ")[1].strip() for line in f if line.startswith("model name"))
     version = re.findall(r"project\(treaty VERSION (\S+)", (ROOT / "CMakeLists.txt").read_text("utf-8"))[0]
     released = "\n## Unreleased\n" not in (ROOT / "CHANGELOG.md").read_text("utf-8")
-    return "Measured with %s on %s, on %d CPUs (%s); load average before the run: %.0f." % (
+    return "Measured with %s on %s, on %d CPUs (%s)." % (
         "Treaty " + version if released else "a development build after " + version,
         time.strftime("%Y-%m-%d"),
         os.cpu_count() or 1,
         processor,
-        load,
     )
 
 
@@ -275,3 +274,10 @@ def write_page(path: Path, block: str, tables: str) -> None:
     head, rest = path.read_text(encoding="utf-8").split(begin)
     _, tail = rest.split(end)
     path.write_text(head + begin + tables + "\n" + end + tail, encoding="utf-8")
+
+
+def show(tables: str, page: Path | None, block: str) -> None:
+    """Prints the tables with the machine's name, and writes them into the page if there is one."""
+    print(text := f"{machine()}\n\n{tables}")
+    if page:
+        write_page(page, block, text)

@@ -1,11 +1,10 @@
 #!/usr/bin/env python3
-"""What a hooked statement outside global transactions costs under capture, beside another release.
+"""What a hooked statement outside global transactions costs under capture.
 
-usage: outsiders.py BUILD BASELINE [--rounds N]
+usage: outsiders.py BUILD [--rounds N] [--page FILE]
 
-BASELINE is that release's build folder, inside its clone. One client of Python's psycopg hook logs in as a service
-role, with each release's own package and install. A figure is the median CPU time of client and server, and of
-its ratio to the baseline's.
+One client of Python's psycopg hook logs in as a service role. Plain SQL has neither the hook nor capture. A figure is
+the median CPU time of client and server, or of its ratio to plain SQL's.
 """
 
 import argparse
@@ -18,7 +17,7 @@ import tempfile
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from measure import ROOT, machine, table  # noqa: E402
+from measure import ROOT, show, table  # noqa: E402
 from transfer import cpu_us  # noqa: E402
 
 sys.path += [str(ROOT / "tests"), str(ROOT / "tests/live/script")]
@@ -39,8 +38,9 @@ STATEMENTS = {
 COUNT = 500
 # For each line that it reads, it runs that statement so often, and prints its own CPU time.
 CLIENT = f"""
-import sys, time, treaty, treaty.psycopg
-with treaty.outside(), treaty.psycopg.Connection.connect(sys.argv[1], autocommit=True) as db:
+import sys, time, psycopg, treaty, treaty.psycopg
+driver = psycopg if sys.argv[2] == "plain" else treaty.psycopg
+with treaty.outside(), driver.Connection.connect(sys.argv[1], autocommit=True) as db:
     for text in sys.stdin:
         before = time.process_time()
         for n in range({COUNT}):
@@ -52,11 +52,11 @@ with treaty.outside(), treaty.psycopg.Connection.connect(sys.argv[1], autocommit
 def main() -> None:
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("build", type=Path)
-    parser.add_argument("baseline", type=Path)
     parser.add_argument("--rounds", type=int, default=7)
-    args, load = parser.parse_args(), os.getloadavg()[0]
+    parser.add_argument("--page", type=Path, metavar="FILE", help="write the table into this page")
+    args = parser.parse_args()
     python = python_env(str(ROOT / "build/applications/python"), str(ROOT / "tests/applications/requirements.txt"))
-    paths = [(build.resolve(), is_native) for is_native in (False, True) for build in (args.baseline, args.build)]
+    treaty, paths = args.build.resolve() / "bin/treaty", ("plain", "capture", "native")
     runs: dict[tuple[int, str], list[float]] = {(path, name): [] for name in STATEMENTS for path in range(len(paths))}
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="treaty-outsiders-")))
@@ -69,18 +69,19 @@ def main() -> None:
         server = int((folder / "db/postgresql/data/postmaster.pid").read_text("ascii").split()[0])
         output("psql", "-X", admin, "-cCREATE ROLE shop LOGIN")
         clients = []
-        for number, (build, is_native) in enumerate(paths):
-            url, treaty = f"{admin.rsplit('/', 1)[0]}/db{number}", build / "bin/treaty"
+        for number, path in enumerate(paths):
+            url = f"{admin.rsplit('/', 1)[0]}/db{number}"
             output("psql", "-X", admin, f"-cCREATE DATABASE db{number} OWNER shop")
             output("psql", "-X", url, "-c", SCHEMA)
-            native = ["--native-library", native_library(treaty)] if is_native else []
-            output(treaty, "at", "install", url, "--service-role", "shop", *native)
-            output("psql", "-X", url, "-cSELECT treaty_at.publish('bench', '1.1.1.1.1.0', 'bench', '')")
+            if path != "plain":
+                native = ["--native-library", native_library(treaty)] if path == "native" else []
+                output(treaty, "at", "install", url, "--service-role", "shop", *native)
+                output("psql", "-X", url, "-cSELECT treaty_at.publish('bench', '1.1.1.1.1.0', 'bench', '')")
             env = os.environ | {
-                "PYTHONPATH": str(build.parents[1] / "clients/python/src"),
+                "PYTHONPATH": str(ROOT / "clients/python/src"),
                 "TREATY_COORDINATOR_URL": "http://127.0.0.1:1",  # outside code never calls it
             }
-            argv = [f"{python}/python", "-c", CLIENT, f"postgresql://shop@{url.split('@')[1]}"]
+            argv = [f"{python}/python", "-c", CLIENT, f"postgresql://shop@{url.split('@')[1]}", path]
             client = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=env)
             clients.append(stack.enter_context(client))
         for turn in range(args.rounds + 1):  # the first warms up
@@ -90,13 +91,18 @@ def main() -> None:
                 print(STATEMENTS[name], file=client.stdin, flush=True)
                 runs[number, name].append((float(client.stdout.readline()) + cpu_us(server) - before) / COUNT)
 
-    def cells(number: int, name: str) -> list[str]:
-        old, new = runs[number - 1, name][1:], runs[number, name][1:]
-        ratios = [mine / theirs for theirs, mine in zip(old, new, strict=True)]
-        return [f"{statistics.median(new):.0f}", f"{statistics.median(ratios):.2f}"]
+    def ratio(number: int, name: str) -> str:
+        pairs = zip(runs[number, name][1:], runs[0, name][1:], strict=True)
+        return f"{statistics.median(own / plain for own, plain in pairs):.1f}"
 
-    lines = [[name, *cells(1, name), *cells(3, name)] for name in STATEMENTS]
-    print(machine(load), table(["Statement", "CPU, µs", "Ratio", "With the extension", "Ratio"], lines), sep="\n\n")
+    lines = [
+        [name, f"{statistics.median(runs[0, name][1:]):.0f}", ratio(1, name), ratio(2, name)] for name in STATEMENTS
+    ]
+    show(
+        table(["Statement", "Plain SQL: CPU, µs", "Capture over that", "With the extension"], lines),
+        args.page,
+        "outsiders figures",
+    )
 
 
 if __name__ == "__main__":

@@ -32,7 +32,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 sys.dont_write_bytecode = True
-from measure import ROOT, Distance, machine, table  # noqa: E402
+from measure import ROOT, Distance, show, table  # noqa: E402
 from transfer import DISTANCE_US, Databases, cpu_us  # noqa: E402
 
 sys.path += [str(ROOT / "tests"), str(ROOT / "tests/clients")]
@@ -215,7 +215,8 @@ def main() -> None:
     parser.add_argument("--clients", type=int, default=16)
     parser.add_argument("--old")
     parser.add_argument("--far", action="store_true")
-    args, load = parser.parse_intermixed_args(), os.getloadavg()[0]
+    parser.add_argument("--page", type=Path, metavar="FILE", help="write the table into this page")
+    args = parser.parse_intermixed_args()
     groups = [
         [Row(language, work, title, way, databases, args.old)] * bool(args.old)
         + [Row(language, work, title, way, databases, "")]
@@ -250,7 +251,7 @@ def main() -> None:
     ]
     headings = ["Package", "Work", "Path", "Requests", "Commits/s", "CPU, ms"]
     headings += ["Application's CPU, ms", "Databases' CPU, ms"]
-    print(machine(load), table([*headings, "Ratio of rates", "Ratio of CPU"], lines), sep="\n\n")
+    show(table([*headings, "Ratio of rates", "Ratio of CPU"], lines), args.page, "packages figures")
 
 
 if __name__ == "__main__":

@@ -348,7 +348,7 @@ def main():
         way for way in WAYS if way in ["plain", *options.ways.split(",")] and (way != "baseline" or options.baseline)
     ]
     measure.treaty = str(options.build.resolve() / "bin/treaty")
-    machine = measure.machine(os.getloadavg()[0])
+    machine = measure.machine()
     results = {}
     with contextlib.ExitStack() as stack:
         bench = Bench(stack, options)

@@ -17,7 +17,7 @@ import tempfile
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from measure import ROOT, machine, table  # noqa: E402
+from measure import ROOT, show, table  # noqa: E402
 from transfer import cpu_us  # noqa: E402
 
 sys.path += [str(ROOT / "tests/live/script")]
@@ -35,7 +35,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("build", type=Path)
     parser.add_argument("--rounds", type=int, default=5)
-    args, load = parser.parse_args(), os.getloadavg()[0]
+    parser.add_argument("--page", type=Path, metavar="FILE", help="write the table into this page")
+    args = parser.parse_args()
     treaty = args.build.resolve() / "bin/treaty"
     runs: dict[tuple[str, int], list[float]] = {(path, rows): [] for rows in UPDATES for path in PATHS}
     with contextlib.ExitStack() as stack:
@@ -70,7 +71,9 @@ def main() -> None:
         return [f"{statistics.median(runs[path, rows]):.0f}", f"{statistics.median(shares):.2f}"]
 
     lines = [[title, *(cell for rows in UPDATES for cell in cells(path, rows))] for path, title in PATHS.items()]
-    print(machine(load), table(["Path", "One row: CPU, µs", "Share", "100 rows: CPU, µs", "Share"], lines), sep="\n\n")
+    show(
+        table(["Path", "One row: CPU, µs", "Share", "100 rows: CPU, µs", "Share"], lines), args.page, "writers figures"
+    )
 
 
 if __name__ == "__main__":

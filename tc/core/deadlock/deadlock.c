@@ -9,22 +9,35 @@
 #include "tc/core/register.h"
 #include "tc/core/request.h"
 
-#define FRESH_MS      1500 /* an older look is no part of the graph */
-#define IDLE_MS       1000
+/* Ignore a report whose view of the locks may be older than this. */
+#define FRESH_MS 1500
+/* A session that is idle for so long counts as waiting for its global transaction. */
+#define IDLE_MS 1000
+/* A wait for a session of the same transaction may end once that is idle for so long. */
 #define OWN_CALLER_MS 3000
-#define PENDING_MS    2000 /* a verdict's time to take effect */
-#define CLAIM_MS      10000
-#define VERDICTS_MAX  1024
-#define COVERAGE_MS   1000
+/* A verdict's time to take effect. After that, a wait that is still reported gets it again. */
+#define PENDING_MS 2000
+/* For so long, a victim's client can ask why its statement was cancelled. */
+#define CLAIM_MS     10000
+#define VERDICTS_MAX 1024
+/* The result of sees_all() is cached for so long. */
+#define COVERAGE_MS 1000
 /* A search of a larger graph is followed by a pause of a millisecond for each so many edges. */
 #define EDGES_AT_ONCE 2000
 #define EDGES_PER_MS  100
 
-/* The vertices that are no sessions. A server's number has its top bit set. */
+/*
+ * The kinds of vertex that are no sessions: a global transaction, its wait for a global
+ * lock in the coordinator, and one vertex for all blocked undos. A session's space is its
+ * server's number with the top bit set.
+ */
 enum { SPACE_GTX, SPACE_COORDINATOR, SPACE_UNDOS };
 #define SERVER_BIT (UINT64_C(1) << 63)
 
-/* One that an agent was given. */
+/*
+ * An order to end one statement's wait, which an agent was given. With `awaits_claim`,
+ * the statement's client will ask for the reason, by handle_victim().
+ */
 struct given_verdict {
 	enum wait_reason reason; /* none: the slot is free */
 	uint64_t gtx, holder;
@@ -33,7 +46,10 @@ struct given_verdict {
 	bool awaits_claim;
 };
 
-/* What an edge stands for: one of the first two. */
+/*
+ * The wait for which an edge stands: either a reported session's, or a waiter's in the
+ * coordinator.
+ */
 struct graph_wait {
 	const struct reported_wait *reported;
 	struct waiter *waiter;
@@ -106,7 +122,10 @@ static void forget_old_verdicts(struct core *c)
 	d->n_verdicts = n;
 }
 
-/* A cancel that was not sent must not explain a later one of the application. */
+/*
+ * Withdraws the claims of the verdicts that the agent has not carried out. Otherwise the
+ * application's own later cancel would be reported as a deadlock.
+ */
 static void forget_missed_verdicts(struct core *c, uint64_t server,
 				   struct bytes missed)
 {
@@ -122,7 +141,10 @@ static void forget_missed_verdicts(struct core *c, uint64_t server,
 	}
 }
 
-/* Adds it to the reply, unless the wait has one already. */
+/*
+ * Adds a verdict on the wait to the agent's reply, unless one is still pending for it, or
+ * the table of verdicts is full. A later report then tries again.
+ */
 static void give_verdict(struct core *c, const struct wait_report *r,
 			 const struct reported_wait *w, enum wait_reason reason,
 			 uint64_t holder)
@@ -179,7 +201,10 @@ static struct vertex_name waiter_vertex(uint64_t number)
 
 static const struct vertex_name undos_vertex = { SPACE_UNDOS, 0 };
 
-/* The row that names a session's xid, if there is one. */
+/*
+ * The reported row that gives a session's global transaction, or NULL. build_graph() has
+ * stored it in the session's vertex.
+ */
 static const struct reported_wait *owner_of(struct cycle_search *s,
 					    uint64_t server, uint64_t session)
 {
@@ -187,7 +212,10 @@ static const struct reported_wait *owner_of(struct cycle_search *s,
 		->data;
 }
 
-/* For how long the blocker has been idle in the waiter's own transaction; else 0. */
+/*
+ * If the session waits for an idle session of its own global transaction: for how long
+ * that one has been idle. Otherwise 0.
+ */
 static uint64_t own_blocker_idle_ms(struct cycle_search *s, uint64_t server,
 				    const struct reported_wait *w)
 {
@@ -202,6 +230,12 @@ static uint64_t own_blocker_idle_ms(struct cycle_search *s, uint64_t server,
 		       : 0;
 }
 
+/*
+ * Adds the edges of one reported session, by the table in deadlock.h: at most one edge to
+ * what the session waits for, and one to the session from the transaction or the undos
+ * that it holds up. A session that is idle, or that waits in the coordinator, gets no
+ * edge from its transaction; add_waiter() adds the latter wait.
+ */
 static void add_reported(struct cycle_search *s, uint64_t server,
 			 const struct reported_wait *w)
 {
@@ -218,7 +252,11 @@ static void add_reported(struct cycle_search *s, uint64_t server,
 			       session_vertex(server, w->row.blocker), wait);
 		return;
 	}
-	/* Another agent has seen it too, or its wait is about to end. */
+	/*
+	 * Skip a session whose transaction is no longer open, because its wait is about
+	 * to end. Skip a row without an xid if another agent has reported the session
+	 * with one.
+	 */
 	if (w->gtx ? !wait->gtx : owner_of(s, server, w->row.session) != NULL)
 		return;
 	if (own_blocker_idle_ms(s, server, w) > 0)
@@ -239,7 +277,12 @@ static void add_reported(struct cycle_search *s, uint64_t server,
 		wait_graph_add(graph, gtx_vertex(w->gtx), self, wait);
 }
 
-/* It follows one blocker. If a cycle leads through another, that one's turn comes later. */
+/*
+ * Adds the edges of a request that waits in the coordinator for a global lock. It follows
+ * only the request's first blocker. If a cycle leads through another blocker, a later
+ * search finds it once the first one has gone. The wait counts only if a search had
+ * already seen this blocker by the instant that all edges must span.
+ */
 static void add_waiter(struct cycle_search *s, struct waiter *w)
 {
 	const struct vertex_name self = waiter_vertex(w->gtx->party.number);
@@ -268,6 +311,17 @@ static void add_waiter(struct cycle_search *s, struct waiter *w)
 	wait_graph_add(&s->graph, self, gtx_vertex(w->blocker), wait);
 }
 
+/*
+ * Builds the wait-for graph of the instant s->instant, from all fresh reports and the
+ * coordinator's own waiters. A wait that was first listed after that instant is left out,
+ * so all edges have existed together.
+ *
+ * The first pass over the reports stores each session's global transaction in its vertex.
+ * The second pass adds the edges, which depend on the transactions of other sessions,
+ * perhaps from another agent's report. The coordinator's waiters come last, because the
+ * second pass marks those that belong to no global transaction. Each row and each waiter
+ * adds at most two edges, which is the room that search_for() has allocated.
+ */
 static void build_graph(struct cycle_search *s)
 {
 	struct core *c = s->c;
@@ -300,7 +354,10 @@ static void build_graph(struct cycle_search *s)
 	}
 }
 
-/* A victim's transaction is about to roll back, which ends all its waits and locks. */
+/*
+ * Cuts every edge of a victim's transaction. It is about to roll back, which ends all its
+ * waits, so another cycle through it needs no victim.
+ */
 static void cut_gtx(struct cycle_search *s, uint64_t number)
 {
 	for (size_t i = 0; i < s->graph.n_edges; i++) {
@@ -313,6 +370,10 @@ static void cut_gtx(struct cycle_search *s, uint64_t number)
 
 /* ---- victims ---- */
 
+/*
+ * What can be done to the wait, as enum wait_flag. 0 for an edge that cannot be a victim,
+ * such as an idle session's.
+ */
 static unsigned flags_of(const struct graph_wait *w)
 {
 	if (w->waiter)
@@ -321,12 +382,16 @@ static unsigned flags_of(const struct graph_wait *w)
 						       : 0;
 }
 
-/* Such a wait fails anyway if its holder rolls back. */
+/*
+ * True for a wait for a global lock. It is a cheap victim, because it fails anyway if its
+ * holder rolls back.
+ */
 static bool awaits_global_lock(const struct graph_wait *w)
 {
 	return w->waiter || w->reported->row.state == WAIT_AWAITS;
 }
 
+/* True if `a` should be the victim rather than `b`, by the order in deadlock.h. */
 static bool is_better_victim(const struct graph_wait *a,
 			     const struct graph_wait *b)
 {
@@ -341,7 +406,11 @@ static bool is_better_victim(const struct graph_wait *a,
 	return a->gtx->party.number > b->gtx->party.number;
 }
 
-/* The victim's index in the cycle; n if it has none. */
+/*
+ * The index of the best victim among the cycle's waits that can be ended. Returns n if
+ * there is none, or if the cycle consists only of sessions, which the database's own
+ * detector breaks.
+ */
 static size_t choose_victim(struct graph_edge **cycle, size_t n)
 {
 	bool leaves_database = false;
@@ -357,7 +426,13 @@ static size_t choose_victim(struct graph_edge **cycle, size_t n)
 	return leaves_database ? victim : n;
 }
 
-/* Another agent's victim gets its verdict from the search that answers that agent. */
+/*
+ * Ends the victim's wait. The coordinator refuses its own waiter at once. A session's
+ * wait can be ended only by an agent on its server, so it gets a verdict only if the
+ * asking agent has reported it; otherwise the search that answers the other agent finds
+ * the same victim. The verdict names the next other transaction on the cycle, for the
+ * error's text.
+ */
 static void end_victim(struct cycle_search *s, struct graph_edge **cycle,
 		       size_t n, size_t index)
 {
@@ -382,6 +457,12 @@ static void end_victim(struct cycle_search *s, struct graph_edge **cycle,
 				     holder);
 }
 
+/*
+ * Finds the cycles one by one, and ends one wait of each. The transactions with a pending
+ * verdict are cut first, so a cycle that is already being broken gets no second victim. A
+ * cycle without a victim loses its last edge, for this search only, so that the search
+ * can go on.
+ */
 static void break_cycles(struct cycle_search *s)
 {
 	const struct detector *d = &s->c->detector;
@@ -406,6 +487,11 @@ static void break_cycles(struct cycle_search *s)
 	}
 }
 
+/*
+ * Ends the asking agent's waits for a long-idle session of the same transaction, as when
+ * a callee needs a row that its caller has locked and not committed. Only a client that
+ * has asked for this gets it.
+ */
 static void end_waits_for_callers(struct cycle_search *s)
 {
 	const unsigned needed = WAIT_CAN_END | WAIT_REFUSES_SELF;
@@ -421,7 +507,14 @@ static void end_waits_for_callers(struct cycle_search *s)
 	}
 }
 
-/* Without memory it finds nothing, and the agent's next report tries again. */
+/*
+ * Searches for deadlocks on behalf of one agent's report. A report proves that its waits
+ * still existed after the report numbered `after` had arrived. So the lowest `after` of
+ * all fresh reports is an instant that every wait spans which had been listed by then.
+ *
+ * Without memory it finds nothing, and the agent's next report tries again. After a large
+ * graph, the detector pauses, so that it cannot take over the event loop.
+ */
 static void search_for(struct core *c, const struct wait_report *asker)
 {
 	struct cycle_search s = { c, asker, .instant = asker->after };
@@ -449,6 +542,10 @@ static void search_for(struct core *c, const struct wait_report *asker)
 		c->detector.rests_until_ms = c->now_ms + 2 * n / EDGES_PER_MS;
 }
 
+/*
+ * Gives the report's verdicts: first for the waits whose transaction is no longer open,
+ * and then, if any session waits, for deadlocks.
+ */
 static void judge_report(struct core *c, const struct wait_report *r)
 {
 	bool has_waiter = false;
@@ -498,6 +595,10 @@ static bool check_coverage(void *ctx, struct bytes resource)
 	return c->detector.sees_all;
 }
 
+/*
+ * True if every agent that serves a database reports its waits, and has the rights to see
+ * and end them. Each reply tells the agent that.
+ */
 static bool sees_all(struct core *c)
 {
 	const struct map *all = &c->peers.by_id;
@@ -581,6 +682,10 @@ static uint64_t number_of_xid(const struct core *c, struct bytes xid)
 		       : 0;
 }
 
+/*
+ * Decodes one row, which count_rows() has checked. Two reports show the same wait only if
+ * its id is the same, so the id covers the statement and the blocker.
+ */
 static void read_wait(const struct core *c, struct reader *rows,
 		      uint64_t server, struct reported_wait *w)
 {
@@ -598,6 +703,15 @@ static void read_wait(const struct core *c, struct reader *rows,
 				7 * sizeof(uint64_t) });
 }
 
+/*
+ * Replaces an agent's last report with the one in `rq`, and dates its waits. A wait that
+ * the last report also had keeps its `since`, and a new wait gets this report's number.
+ *
+ * The agent returns the token of the last reply that it had before it looked at the
+ * database. If that is the last report's token, the look came after that report, whose
+ * number becomes `after`. A late or repeated report has another token, and so is not
+ * fresh.
+ */
 static int replace_rows(struct core *c, struct wait_report *r,
 			const struct request *rq, size_t n)
 {
@@ -644,7 +758,10 @@ static int replace_rows(struct core *c, struct wait_report *r,
 	return OK;
 }
 
-/* After E_NOMEM its effects are those of a reply that was lost. */
+/*
+ * Handles an agent's report of its database's waits, and answers with a new token and the
+ * verdicts. After E_NOMEM, its effects are those of a reply that was lost.
+ */
 int handle_waits(struct core *c, const struct request *rq)
 {
 	struct peer *p = peers_find(&c->peers, rq->peer);
@@ -680,6 +797,10 @@ int handle_waits(struct core *c, const struct request *rq)
 	return answer_give(c, &a, 0);
 }
 
+/*
+ * Answers a client whose statement was cancelled, and which asks whether the detector has
+ * done that. Each verdict is handed out once, so it cannot explain a second cancel.
+ */
 int handle_victim(struct core *c, const struct request *rq)
 {
 	const uint64_t number = number_of_xid(c, rq->xid);

@@ -41,8 +41,8 @@ struct reported_wait {
 	struct wait_row row; /* borrows from wait_report.bytes */
 	uint64_t id;         /* a hash of all that must stay the same */
 	uint64_t since;      /* the number of the first report that listed it */
-	uint64_t gtx,
-		holder; /* of its xids; 0: none, or another coordinator's */
+	/* The numbers of the row's two xids; 0 for none, or for another coordinator's xid. */
+	uint64_t gtx, holder;
 };
 
 /* The last report of one agent for one resource. */
@@ -54,7 +54,7 @@ struct wait_report {
 	struct reported_wait *waits;
 	size_t n_waits;
 	uint64_t server;
-	bool sees;
+	bool sees; /* the agent has the rights to see and end waits */
 	uint64_t number, arrived_ms, token;
 	/* The agent looked after the report of this number had arrived; 0: unknown. */
 	uint64_t after, after_ms;

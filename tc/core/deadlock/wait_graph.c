@@ -25,6 +25,10 @@ void wait_graph_fini(struct wait_graph *g)
 	mem_free(g->mem, g->path);
 }
 
+/*
+ * Open addressing with linear probing. The table has three slots for each edge, so it
+ * never fills.
+ */
 struct graph_vertex *wait_graph_vertex(struct wait_graph *g,
 				       struct vertex_name name)
 {
@@ -54,8 +58,11 @@ void wait_graph_add(struct wait_graph *g, struct vertex_name from,
 	e->from->edges = e->from->unseen = e;
 }
 
-/* The last search has ended at a cycle. No cycle is reachable from a vertex that is done, so only
- * those on the path start again. */
+/*
+ * Prepares the next search after one that has ended at a cycle. No cycle is reachable
+ * from a vertex that is done, and cutting edges cannot change that. So only the vertices
+ * on the path start again.
+ */
 static void leave_path(struct wait_graph *g)
 {
 	for (; g->depth > 0; g->depth--) {
@@ -66,6 +73,19 @@ static void leave_path(struct wait_graph *g)
 	}
 }
 
+/*
+ * A depth-first search without recursion, which goes on where the last call has stopped.
+ *
+ * g->path has the edges from the root to the current vertex, and each vertex's `unseen`
+ * lists the edges that the search has not followed from it. An edge to a vertex on the
+ * path closes a cycle, which is the end of the path from that vertex on. A vertex without
+ * unseen edges is done: every edge from it is cut or leads to a done vertex, so no cycle
+ * is reachable from it, and the search backs up. Every vertex on a cycle is the source of
+ * an edge, so it is enough to take each edge's source as a root.
+ *
+ * Without a cycle, the search follows each edge once. After each cycle it repeats only
+ * the edges of the vertices on the path.
+ */
 struct graph_edge **wait_graph_cycle(struct wait_graph *g, size_t *n)
 {
 	leave_path(g);

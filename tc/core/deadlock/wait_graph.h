@@ -15,7 +15,8 @@ struct vertex_name {
 
 struct graph_vertex {
 	struct vertex_name name;
-	struct graph_edge *edges, *unseen; /* lists by .next */
+	/* Its outgoing edges, and those that the search has yet to follow; lists by .next. */
+	struct graph_edge *edges, *unseen;
 	enum { VERTEX_FREE, VERTEX_NEW, VERTEX_ON_PATH, VERTEX_DONE } state;
 	const void *data; /* the caller's */
 };
@@ -34,6 +35,7 @@ struct wait_graph {
 	size_t n_slots;
 	struct graph_edge *edges;
 	size_t n_edges, edges_max;
+	/* The search: `depth` edges that lead from the source of edges[root]. */
 	struct graph_edge **path;
 	size_t depth, root;
 };

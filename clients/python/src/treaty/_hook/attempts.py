@@ -1,4 +1,4 @@
-"""The points of a block at which an ORM's hook looks after the sessions that outlive it."""
+"""Callbacks by which an ORM's hook prepares its sessions for a block, and resets them after a failed attempt."""
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext

@@ -1,4 +1,7 @@
-"""What an outermost block does to the sessions that outlive it.
+"""Makes the SQLAlchemy sessions that outlive a block, such as a request's, safe to use in it.
+
+Such a session brings an open local transaction, and objects whose values were read without waiting for undecided rows.
+The listeners that install() adds follow every session, and each attempt of an outermost block does three things:
 
 - At its start, it ends the local transactions of its caller's sessions that have only read.
 - While it runs, a query or get() reloads the objects from before it. stale.py checks the others before a flush.
@@ -91,7 +94,10 @@ def _has_changes(session: Session) -> bool:
 
 
 def _is_bound(session: Session, local: _Local) -> bool:
-    """The application has checked a bound connection out before the session's transaction began."""
+    """True if the session works on a connection that the application manages, whose transaction is not ours to end.
+
+    That is a connection given as `bind`, or one that was checked out before the session's transaction began.
+    """
     return isinstance(session.bind, Connection) or any(
         _raw.lock_of(each.dialect, each.connection).checked_out_at < local.began_at
         for each in local.connections
@@ -100,6 +106,7 @@ def _is_bound(session: Session, local: _Local) -> bool:
 
 
 def _held_by(connection: Connection) -> str | None:
+    """Why this connection's transaction must not be ended, as a sentence's predicate; None if it has only read."""
     if connection.dialect not in _session.hooked:
         return "also uses an engine without Treaty's hook"
     if connection.invalidated or connection.closed:
@@ -110,7 +117,10 @@ def _held_by(connection: Connection) -> str | None:
 
 
 def _why_kept(session: Session, local: _Local) -> str | None:
-    """None if the session has only read, so that ending its transaction stores and drops nothing."""
+    """Why a block must not end the session's transaction, as a predicate for an error's text.
+
+    None if the session has only read, so that ending its transaction stores and drops nothing.
+    """
     transaction = session.get_transaction()
     if _is_bound(session, local):
         return _BOUND
@@ -124,7 +134,7 @@ def _why_kept(session: Session, local: _Local) -> str | None:
 
 
 def _end_reading(session: Session) -> None:
-    """A rollback would expire the objects."""
+    """Ends a transaction that has only read. It commits, because a rollback would expire the session's objects."""
     expires, session.expire_on_commit = session.expire_on_commit, False
     try:
         session.commit()
@@ -138,11 +148,16 @@ def _is_async(session: Session) -> bool:
 
 
 def _can_block(session: Session) -> bool:
-    """in_greenlet() raises without greenlet, which only an asynchronous session is sure to have."""
+    """True if the session can run SQL from here; an asynchronous one can only inside SQLAlchemy's greenlet.
+
+    The order of the tests matters: in_greenlet() raises without greenlet, which only such a session is sure to
+    have.
+    """
     return not _is_async(session) or in_greenlet()
 
 
 async def _drive(session: Session, function: Callable[[], object]) -> None:
+    """Calls a function that uses the session, inside SQLAlchemy's greenlet if the session needs that."""
     if _can_block(session):
         function()
     else:
@@ -157,6 +172,8 @@ def _roll_back(session: Session, use: _Use) -> None:
 
 
 class _Attempt(attempts.Attempt):
+    """One run of an outermost block, with the sessions that it has used."""
+
     def __init__(self, is_async: bool) -> None:
         self._is_async = is_async
         self._xid = ""
@@ -164,7 +181,11 @@ class _Attempt(attempts.Attempt):
         self.stale = StaleCheck()
 
     def use(self, session: Session) -> _Use:
-        """Must precede the block's first change of the session."""
+        """Returns the attempt's record of a session, which its first call makes.
+
+        That call notes the session's objects and whether it has unflushed changes, so it must precede the block's
+        first change of the session. The attempt takes over an open transaction that is still empty.
+        """
         if use := self._uses.get(session):
             return use
         use = self._uses[session] = _Use(EarlierObjects(session), _has_changes(session))
@@ -178,6 +199,12 @@ class _Attempt(attempts.Attempt):
         return self._is_async or _can_block(session)
 
     async def prepare(self) -> None:
+        """Ends the caller's local transactions that have only read, so that the block's statements begin new ones.
+
+        A local transaction must join before its first statement, so one that has already read cannot serve the
+        block. Only the sessions of the calling code are touched; see owner.py. Any other open transaction stays,
+        and explain() names the reason if the block then fails on it.
+        """
         caller = Owner.current()
         for reference in _open.copy().values():
             session = reference()
@@ -198,7 +225,12 @@ class _Attempt(attempts.Attempt):
                 use.objects.end()
 
     async def follow(self, failed: attempts.Attempt) -> None:
-        """A rival has changed rows meanwhile, so a repeated `user.balance -= 5` must not start from the old value."""
+        """Before a repeat, discards the values that the failed attempt's rollback has given back to the objects.
+
+        A rival has changed rows meanwhile, so a repeated `user.balance -= 5` must not start from the old value. A
+        synchronous session expires all objects, which then load at their next use. An asynchronous session cannot
+        load lazily, so the objects that the failed attempt has changed are loaded here.
+        """
         for session, earlier in failed._uses.items() if isinstance(failed, _Attempt) else ():
             if not earlier.is_rolled_back:
                 continue
@@ -213,6 +245,12 @@ class _Attempt(attempts.Attempt):
             use.objects.take_filters(earlier.objects)
 
     async def roll_back(self) -> None:
+        """Rolls back each session that the failed attempt has used, and restores its objects from before the block.
+
+        A session stays as it is if its transaction is not this attempt's own to end; `kept_session` then explains a
+        later error. If the rollback loses a change that was made before the block, no repeat could make it again,
+        so `lost_change` forbids one.
+        """
         caller = Owner.current()
         for session, use in self._uses.copy().items():
             if not (use.has_connected or use.objects.changed() or _session.has_unflushed(session, self._xid)):
@@ -262,6 +300,10 @@ def _current_use(session: Session) -> _Use | None:
 
 
 def _on_lookup(instance: object, caller: FrameType) -> None:
+    """Expires an object from before the block, just as SQLAlchemy finds it in the identity map.
+
+    The query or get() that has looked it up then fills it from a row that was read inside the block.
+    """
     state: State = inspect(instance, raiseerr=True)
     session = state.session
     if not session or not (use := _current_use(session)) or not use.objects.is_stale(state):
@@ -277,7 +319,11 @@ def _on_lookup(instance: object, caller: FrameType) -> None:
 
 @cache
 def _watching_map(base: Any) -> type:
-    """IdentityMap.get() precedes each object that a query, get() or a many-to-one returns. No event does."""
+    """A subclass of the identity map's class that reports each hit to _on_lookup().
+
+    SQLAlchemy calls IdentityMap.get() before it returns an object from a query, get() or a many-to-one, and has no
+    event for that moment.
+    """
 
     def get(identity_map: object, *args: Any, **kwargs: Any) -> object:
         instance = base.get(identity_map, *args, **kwargs)
@@ -289,7 +335,7 @@ def _watching_map(base: Any) -> type:
 
 
 def _watch_lookups(session: Session) -> None:
-    """close() gives a session a new map."""
+    """Makes the session's identity map report its hits. close() makes a new map, so each transaction calls this."""
     if not hasattr(session.identity_map, "is_watched"):
         base: Any = type(session.identity_map)
         session.identity_map.__class__ = _watching_map(base)
@@ -363,6 +409,7 @@ def implicit_transaction(connection: Connection) -> Transaction | None:
 
 
 def _may_lose_change(session: Session, *flush: object) -> None:
+    """Runs at a flush and at a transaction's end. Either uses up a change from before the block, if there is one."""
     if use := _on_use(session):
         use.has_lost_change = use.has_earlier_change
 
@@ -401,6 +448,12 @@ def _before_write(mapper: object, connection: Connection, state: State, *, delet
 
 @contextmanager
 def _merging(session: Session, sources: list[State], load: bool) -> Iterator[None]:
+    """Surrounds a merge() in a block, which copies values from objects that may have been read before it.
+
+    With `load`, those values become changes, so they are compared with the rows first. A repeat cannot refresh such
+    a source, so a difference forbids one. Without `load`, they become the target's loaded values, which then count
+    as not read in this attempt.
+    """
     attempt = _current_attempt()
     assert attempt
     sources = [source for source in sources if _session.is_hooked(session, source)]

@@ -32,6 +32,11 @@ def _states(values: Iterable[object]) -> Iterator[State]:
 
 
 def _wrap(owner: object, name: str, parameters: str, is_watched: Callable[[], object], around: _Around) -> None:
+    """Replaces a function of SQLAlchemy's with one that, inside a block, passes its objects to `around`.
+
+    `parameters` names the function's first parameters: the first is a session or a query, and the last has the
+    objects. An iterable of objects is made a list, because both the wrapper and the function must read it.
+    """
     if not (inner := getattr(owner, name, None)):
         return
     names = parameters.split()

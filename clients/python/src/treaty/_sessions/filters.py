@@ -67,7 +67,7 @@ def _refuse_load(key: str, state: State, passive: PassiveFlag) -> object:
 
 
 def forbid_lazy_load(state: State, keys: frozenset[str]) -> None:
-    """A query that loads one of those collections lifts its ban."""
+    """Makes a lazy load of the collections in `keys` raise. A query that loads one of them lifts its ban."""
     state.expired_attributes -= keys  # or they would be loaded with the columns
     state.callables = {**state.callables, **{key: partial(_refuse_load, key) for key in keys}}
 

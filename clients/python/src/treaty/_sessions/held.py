@@ -25,6 +25,11 @@ _CACHED_LENGTH_MAX = 10000
 
 
 def _held_after(sql: str) -> str | None:
+    """Does the work of held_after(), on the statement's text without its strings and comments.
+
+    Only a single query counts as a plain read, and only without a lock, an INTO, an assignment or one of MySQL's
+    executable comments. Any name before a parenthesis is taken for a call, which must be of a listed function.
+    """
     code, text = code_of(sql), classify(sql)
     if _SETTING.match(code):
         return "has changed a setting"

@@ -42,7 +42,12 @@ def _restore(state: State, values: Values) -> None:
 
 
 class EarlierObjects:
-    """The objects of one session at its first use in a block."""
+    """The objects that one session had at its first use in a block, with a copy of their loaded values.
+
+    Each starts as stale. At its first lookup, expire() drops its unchanged attributes, the query's row fills its
+    columns, and complete() loads whatever else it had. If the lookup loads nothing, end() puts the old values back.
+    After a rollback, restore() does so for all objects, so the code after the block can still read them.
+    """
 
     def __init__(self, session: Session) -> None:
         self._session = session
@@ -79,7 +84,10 @@ class EarlierObjects:
         return state in self._stale
 
     def expire(self, state: State) -> None:
-        """The lookup's caller then loads the object. Expiring by name neither cascades nor drops a change."""
+        """Expires a stale object's unchanged attributes, so that the query or get() that has found it loads them.
+
+        Expiring by name neither cascades to other objects nor drops an unflushed change.
+        """
         self._stale.discard(state)
         if values := _stored_values(state):
             self._loading[state] = values
@@ -105,7 +113,7 @@ class EarlierObjects:
             self._session.refresh(state.obj(), list(missing))
 
     def end(self) -> None:
-        """A lookup's caller may load nothing, or fail."""
+        """At the block's end, gives back the values that expire() has dropped and nothing has loaded again."""
         while self._loading:
             _restore(*self._loading.popitem())
         for state in self._filtered:
@@ -119,7 +127,12 @@ class EarlierObjects:
         filters.add(state, keys.intersection(state.dict))
 
     def restore(self, can_load_lazily: bool) -> None:
-        """Gives the objects their values from before the block, after its rollback has expired them."""
+        """Gives the objects their values from before the block, after its rollback has expired them.
+
+        An object that the block has changed stays expired, and so loads its row at its next use. An asynchronous
+        session cannot do that, so there it gets its old values too, except those that may have been changed in
+        place.
+        """
         for state, values in self._values.items():
             if state.session is not self._session:
                 continue

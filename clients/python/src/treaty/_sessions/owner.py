@@ -28,6 +28,7 @@ def _current_task() -> asyncio.Task[Any] | None:
 
 
 def _outermost_call(frame: FrameType | None) -> FrameType | None:
+    """The stack's outermost frame that is not a thread pool's own. It identifies one job of a worker thread."""
     outermost = None
     while frame:
         if not frame.f_globals.get("__name__", "").startswith(_THREAD_STARTERS):
@@ -54,13 +55,21 @@ class Owner(NamedTuple):
         return not self._is_in_call() if self.call else bool(self.task and self.task.done())
 
     def precedes(self, other: Owner) -> bool:
-        """True if `other` is the same code, or a later step of the same request."""
+        """True if `other` is the same code, or a later step of the same request.
+
+        Either way, this owner is not using its session at the same time. A step in a worker thread counts only once
+        its call has returned.
+        """
         return self == other or self.task is not None and self.task is other.task and not self._is_in_call()
 
 
 @cache
 def watch_requests() -> None:
-    """Needs no middleware of Treaty's. The application may import Starlette only after it has made its engine."""
+    """Records each Starlette request's task in a context variable, which its worker threads inherit.
+
+    It wraps Starlette's own ExceptionMiddleware, and so needs no middleware of Treaty's. It imports Starlette if
+    that is installed, because the application may do so only after it has made its engine.
+    """
     if "starlette" not in sys.modules and not find_spec("starlette"):
         return
     layer = import_module("starlette.middleware.exceptions").ExceptionMiddleware  # in the endpoint's own task

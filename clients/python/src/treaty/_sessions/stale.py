@@ -27,6 +27,12 @@ def _changed_keys(state: State) -> set[str]:
 
 
 def _differences(connection: Connection, state: State, values: Values, locks: bool) -> str | None:
+    """Reads the object's row, and says how it differs from `values`; None if it does not.
+
+    The read runs inside the block, so it waits for an undecided row. With `locks`, the row cannot change between
+    this check and the write. A value that differs only because its column has rounded it is no difference. For a
+    number that is decided here, and for a time by a second query.
+    """
     mapper = state.mapper
     columns = {key: mapper.column_attrs[key].columns[0] for key in values}
     query = select(*(column.label(None) for column in columns.values())).select_from(mapper.persist_selectable)
@@ -66,7 +72,10 @@ def _is_stored_number(kind: object, value: object, now: object) -> bool:
 
 
 def _is_stored_time(column: ColumnElement[Any], value: datetime, now: datetime) -> ColumnElement[bool]:
-    """As _is_stored_number(). Only the database knows what it makes of a time zone."""
+    """A condition: the column has `value`, perhaps rounded down or up to the precision that `now` shows.
+
+    It is SQL, because only the database knows what it makes of a time zone.
+    """
     unit_us = next(unit for unit in (1_000_000, 1000, 1) if now.microsecond % unit == 0)
     below = value - timedelta(microseconds=value.microsecond % unit_us)
     return or_(
@@ -76,7 +85,12 @@ def _is_stored_time(column: ColumnElement[Any], value: datetime, now: datetime) 
 
 
 class StaleCheck:
-    """Knows which values an attempt has read, in any of its sessions."""
+    """Knows which values an attempt has read, in any of its sessions, and checks the others before a write.
+
+    note_read() marks the columns that the attempt has loaded, which need no check. At an object's first change,
+    note_change() saves its other columns as the base from which that change may have been computed. At the flush,
+    before_write() compares the base with the row, and raises a conflict if they differ.
+    """
 
     def __init__(self) -> None:
         self._current: WeakSet[State] = WeakSet()
@@ -130,6 +144,11 @@ class StaleCheck:
         return state not in self._bases and bool(_changed_keys(state))
 
     def before_write(self, connection: Connection, state: State, deletes: bool) -> None:
+        """Checks an object just before its UPDATE or DELETE.
+
+        If the block has changed the object, its whole base must match the row, because the new value may come from
+        any column. If the change is from before the block, only the columns that it overwrites must match.
+        """
         values, changed = self._bases.pop(state, None), _changed_keys(state)
         if not (changed or deletes):
             return

@@ -51,7 +51,7 @@ int phase_two_serve(struct proxy *p, struct buf *why)
 			continue;
 		options.resource = resource_of(p, i);
 		rc = at_resource_serve(p->agent, d->url.dsn, &options,
-				       &d->resource);
+				       p->config->is_agent, &d->resource);
 		if (rc == TREATY_OK) {
 			rc = xa_stand_in(p->agent, at_resource_id(d->resource),
 					 d->url.dsn);

@@ -296,7 +296,8 @@ int treaty_at_wrap_sqlite(struct treaty *t, struct sqlite3 *conn,
 
 static int serve_database(struct treaty *t, const char *dsn,
 			  const struct treaty_at_options *options,
-			  bool may_delegate, struct at_resource **out)
+			  bool may_delegate, bool needs_grant,
+			  struct at_resource **out)
 {
 	LIBRARY_CALL;
 	struct treaty_at_options o =
@@ -314,6 +315,7 @@ static int serve_database(struct treaty *t, const char *dsn,
 	if (rc != OK)
 		return agent_fail(rc, "out of memory");
 	mine.may_delegate = may_delegate;
+	mine.needs_grant = needs_grant;
 	rc = db_open(&db, &mem_heap, dsn, &error);
 	if (rc != OK) {
 		rc = agent_fail(rc, "cannot connect: %s", error.message);
@@ -330,14 +332,14 @@ int treaty_at_serve(struct treaty *t, const char *dsn,
 {
 	struct at_resource *r;
 
-	return serve_database(t, dsn, options, true, &r);
+	return serve_database(t, dsn, options, true, false, &r);
 }
 
 int at_resource_serve(struct treaty *t, const char *dsn,
-		      const struct treaty_at_options *options,
+		      const struct treaty_at_options *options, bool needs_grant,
 		      struct at_resource **out)
 {
-	return serve_database(t, dsn, options, false, out);
+	return serve_database(t, dsn, options, false, needs_grant, out);
 }
 
 const char *treaty_at_resource(const struct treaty_at *at)

@@ -310,11 +310,23 @@ static bool may_be_restoring(struct db *db, bool had_capture, bool is_missing)
 	       (capture == LINEAGE_CAPTURE_NONE && had_capture && is_missing);
 }
 
+static int fail_without_grant(struct db *own)
+{
+	const char *user = db_client(own).user;
+	const char *role = user ? user : "ROLE";
+
+	return agent_fail(
+		E_DENIED,
+		"this database uses capture, and the role %s may not restore rows; as the admin, run: treaty at install DSN --grant %s",
+		role, role);
+}
+
 int undo_table_set_up(struct at_resource *r, struct db *db, struct db *own)
 {
 	enum undo_table_owner owner = OWNER_NONE;
 	struct capture_state capture = { .mode = CAPTURE_ABSENT };
 	uint64_t generation = 0;
+	bool lacks_grant;
 	int rc = choose_undo_table(r, db, own, &owner);
 
 	if (rc != OK)
@@ -328,11 +340,13 @@ int undo_table_set_up(struct at_resource *r, struct db *db, struct db *own)
 		return OK;
 	if (r->link.seata || capture_read_state(own, &capture) != OK)
 		capture.mode = CAPTURE_ABSENT;
-	r->only_capture = r->delegates = r->opt.may_delegate &&
-					 r->link.treatyd &&
-					 capture_needs_agent(&capture);
+	lacks_grant = capture_needs_agent(&capture);
+	r->only_capture = r->delegates =
+		r->opt.may_delegate && r->link.treatyd && lacks_grant;
 	if (r->delegates)
 		return OK;
+	if (lacks_grant && r->opt.needs_grant)
+		return fail_without_grant(own);
 	if (capture.refusal[0])
 		capture.mode = CAPTURE_ABSENT;
 	if (owner == OWNER_SEATA)
@@ -345,6 +359,9 @@ int undo_table_set_up(struct at_resource *r, struct db *db, struct db *own)
 						: create_undo_table(r, own);
 	if (rc == OK)
 		rc = check_privileges(r, own);
+	/* With the grant, the role needs no undo table. */
+	if (rc != OK && owner != OWNER_SEATA && lacks_grant)
+		return fail_without_grant(own);
 	if (rc == OK && (rc = generation_read(r, own, "", &generation)) != OK)
 		return resource_fail(own, rc, "identifying the undo table");
 	r->generation = generation;

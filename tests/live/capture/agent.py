@@ -11,6 +11,7 @@ import subprocess
 import sys
 
 from capture_world import ENVIRONMENT, Agent, check, check_equal, main, until
+from fixture import Process
 
 SCHEMA = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)"
 
@@ -67,6 +68,31 @@ def test_the_grant_of_the_install_is_all_that_its_role_needs(w):
     until("the log names the cause", lambda: "capture was uninstalled" in db.proxy.log())
     check("the log blames no migration tool", "undo table is missing" not in db.proxy.log(), db.proxy.log())
     db.stop()
+
+
+def test_without_its_grant_it_names_that_and_creates_no_table(w):
+    w.root.sql("CREATE ROLE ungranted LOGIN")
+    tables = "SELECT count(*) FROM pg_tables WHERE tableowner = 'ungranted'"
+    for change in "GRANT CREATE ON SCHEMA public TO ungranted", "REVOKE CREATE ON SCHEMA public FROM PUBLIC":
+        db = w.database(SCHEMA, install=False, serve=False)
+        db.root.sql(change)
+        w.install_capture(db.admin_dsn)
+        argv = [sys.argv[3], "agent", "--coordinator", w.coordinator, "--database", w.dsn_of("ungranted", db.name)]
+        agent = Process(argv, f"{w.folder}/{db.name}.log", ENVIRONMENT).start()
+        agent.says("the role ungranted may not restore rows; as the admin, run: treaty at install DSN --grant ungranted")
+        check("the log blames no table", "undo table" not in agent.log_text(), agent.log_text())
+        check_equal("the tables that it has created", db.root.sql(tables), "0")
+
+        w.install_capture(db.admin_dsn, "--grant", "ungranted")
+        agent.says("serving phase two")
+        owner, xid = db.direct(), w.begin()
+        join = f"ROLLBACK; BEGIN; SELECT treaty_at.join('{xid}')"
+        until("the agent has checked the server", lambda owner=owner, join=join: not owner.attempt(join).error)
+        w.tc.api(f"transactions/{xid}/branches", json.loads(owner.sql(join)))
+        owner.sql("DELETE FROM t; COMMIT")
+        w.finish(xid, "rollback")
+        check_equal("the rows", owner.sql("SELECT count(*) FROM t"), "2")
+        check_equal("its exit status", agent.stop(), 0)
 
 
 def test_it_is_ready_only_while_it_reaches_its_database(w):

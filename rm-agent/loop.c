@@ -35,7 +35,7 @@ static void reconnect(struct agent *a, struct bytes leader)
 			"advertise_agents",
 			LOG_S("address", transport_address(a->transport)));
 	else if (leader.len == 0 && !transport_tls_problem(a->transport))
-		LOG_WARN("the coordinator is silent, connecting anew",
+		LOG_WARN("cannot reach the coordinator; reconnecting",
 			 LOG_S("address", transport_address(a->transport)));
 	rc = transport_reconnect(a->transport, leader);
 	if (rc != OK)

@@ -306,10 +306,12 @@ static int publish_addresses(struct dev_session *s, struct buf *why)
 	buf_printf(&text, "\n  coordinator  http://%s, agents %s\n", c->http,
 		   config->coordinator);
 	for (size_t i = 0; i < s->proxy->n_databases; i++) {
-		buf_printf(&text, "  database %-3zu ", i + 1);
+		buf_printf(&text,
+			   "  database %-3zu through the proxy:    ", i + 1);
 		run_put_url(&text, &s->clients, s->proxy, i, false);
 		if (s->captured[i]) {
-			buf_printf(&text, "\n  direct %-5zu ", i + 1);
+			buf_put_text(&text,
+				     "\n               direct, use this one: ");
 			dev_put_direct_url(&text, &s->proxy->databases[i].url,
 					   false, config->strict);
 		}

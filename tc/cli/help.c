@@ -82,7 +82,14 @@ static const struct {
 	{ "",
 	  "usage: treaty COMMAND …\n"
 	  "\n"
-	  "Operate a Treaty coordinator (treatyd) through its HTTP API.\n"
+	  "Set up Treaty, and operate its coordinator, treatyd.\n"
+	  "\n"
+	  "Getting started:\n"
+	  "  treaty dev          run a coordinator, an agent and proxies for development\n"
+	  "  treaty at install   prepare a database for global transactions\n"
+	  "  treaty agent        run phase two, which unlocks or restores rows\n"
+	  "  treaty proxy        run a service's proxy for MySQL, MariaDB or PostgreSQL\n"
+	  "  treaty doctor       check that a service's setup is safe\n"
 	  "\n"
 	  "Transactions:\n"
 	  "  treaty find         search by business key, name, xid, branch id or error\n"
@@ -105,17 +112,13 @@ static const struct {
 	  "  treaty topic        list, subscribe, unsubscribe\n"
 	  "  treaty lock         list, blockers, waits, release: global locks\n"
 	  "  treaty run          run a script in one global transaction\n"
-	  "  treaty dev          run a coordinator and proxies for development\n"
-	  "  treaty proxy        run a service's database proxy, with its safeguards on\n"
 	  "\n"
 	  "Monitoring:\n"
 	  "  treaty status       incidents, counters and latency\n"
 	  "  treaty incidents    what is stuck, by cause\n"
 	  "  treaty top          interactive live view\n"
 	  "  treaty ping         check that the coordinator is ready\n"
-	  "  treaty agent        list, show: connected agents and HTTP "
-	  "participants;\n"
-	  "                      run: serve phase two of AT mode for databases\n"
+	  "  treaty agent list   connected programs and HTTP participants; also: show\n"
 	  "  treaty audit        the audit log\n"
 	  "  treaty export       transactions, audit: write CSV or JSON\n"
 	  "  treaty webhook      test: send a test alert\n"
@@ -130,10 +133,9 @@ static const struct {
 	  "  treaty hold         show, release: the hold after a restore\n"
 	  "  treaty store        backup, restore, check, dump, compact, copy, "
 	  "unseal\n"
-	  "  treaty doctor       check that a service's setup is safe\n"
 	  "  treaty at check     check a database's tables and privileges for AT mode\n"
-	  "  treaty at install   set up capture or a service role; also: uninstall, resolve\n"
 	  "  treaty at drain     run a migration while new global transactions are paused\n"
+	  "  treaty at uninstall remove capture or a service role; also: resolve\n"
 	  "  treaty database     init, rename, adopt: its resource id; purge: old rows\n"
 	  "  treaty completion   print shell completions\n"
 	  "\n"
@@ -512,7 +514,8 @@ static const struct {
 	{ "agent list",
 	  "usage: treaty agent list\n"
 	  "\n"
-	  "List connected agents and HTTP participants.\n"
+	  "List connected programs and HTTP participants. The list calls each program an\n"
+	  "agent: treaty agent, a proxy, a relay, or a service with libtreaty.\n"
 	  "\n"
 	  "The state is healthy, unknown (it has not answered a command yet), failing (the\n"
 	  "last error is shown) or unresponsive. WAITING counts the transactions that wait\n"
@@ -527,13 +530,15 @@ static const struct {
 	{ "agent run",
 	  "usage: treaty agent [run] --database URL --coordinator ADDRESS [OPTION …]\n"
 	  "\n"
-	  "Run phase two of AT mode for databases. It serves the branches of all their\n"
-	  "services, and no SQL passes through it. Run two for availability. It takes the\n"
-	  "settings of treaty-proxy(8), and ignores those of listeners.\n"
+	  "Run phase two, which unlocks rows after a commit and restores them after a\n"
+	  "rollback. The agent serves all services of its databases, and their SQL does not\n"
+	  "pass through it. Run two for availability. Under capture, its role must be in\n"
+	  "`treaty at install --grant`. It takes the settings of treaty-proxy(8), and\n"
+	  "ignores those of listeners.\n"
 	  "\n"
 	  "  --database URL      postgresql://USER@HOST:PORT/NAME or mysql://…; repeatable\n"
 	  "  --password-file FILE  password for each URL that has none\n"
-	  "  --coordinator ADDRESS  treatyd's agent listener, such as tcp://127.0.0.1:7090\n"
+	  "  --coordinator ADDRESS  treatyd's address for agents: tcp://127.0.0.1:7090\n"
 	  "  --application NAME  name towards treatyd (default: treaty-agent)\n"
 	  "  --key-file FILE     that application's key, if treatyd requires one\n"
 	  "  --metrics-listen ADDRESS  serve /metrics, /healthz and /readyz there\n"
@@ -674,7 +679,7 @@ static const struct {
 	  "usage: treaty token set ID --scope SCOPE[,SCOPE] [--reason TEXT]\n"
 	  "\n"
 	  "Replace the scopes of an API token, with immediate effect. This also removes\n"
-	  "the grant that a token of release 0.9.0 has inherited.\n"
+	  "an inherited grant, with which an old token reaches the work of all services.\n"
 	  "\n"
 	  "  --scope SCOPES      as for token create\n"
 	  "  -r, --reason TEXT   reason for the audit log\n" },
@@ -875,6 +880,10 @@ static const struct {
 	  "Under capture, it lists each table that is not covered, and the transactions\n"
 	  "that hold rows. The findings of treaty doctor are only warnings here.\n"
 	  "\n"
+	  "On MySQL and MariaDB, a table that `treaty at install --tables` has left out is\n"
+	  "unlisted: global transactions cannot write it. That changes the exit status\n"
+	  "only if --tables names it here.\n"
+	  "\n"
 	  "  --tables LIST       only these tables, separated by commas\n"
 	  "  --trust-tables LIST  those passed to treaty_at_trust_table()\n"
 	  "  --trust-functions LIST  those passed to treaty_at_trust_function()\n"
@@ -908,7 +917,7 @@ static const struct {
 	  "                      write or lock, or * for every table. The proxy writes\n"
 	  "                      the others without treatyd\n"
 	  "  --grant LIST        roles that run phase two: the users of the agents and\n"
-	  "                      proxies. They can read every undo image\n"
+	  "                      proxies. They can read every saved row\n"
 	  "  --exclude LIST      tables that are neither undone nor locked: NAME,\n"
 	  "                      SCHEMA.NAME or SCHEMA.*\n"
 	  "  --version-columns LIST  further counters and times that a rollback\n"
@@ -931,7 +940,7 @@ static const struct {
 	  "                      server\n"
 	  "  --no-native         return to PL/pgSQL, which needs no library; without\n"
 	  "                      these options, the choice stays\n"
-	  "  --allow-publication  let a publication include the undo images, from now on\n"
+	  "  --allow-publication  let a publication include the saved rows, from now on\n"
 	  "  --wait TIME         for a busy table or an undecided transaction (default:\n"
 	  "                      30s); on MySQL for running statements (30s), and for\n"
 	  "                      sessions to end (2s); then exit with 5\n"
@@ -1015,7 +1024,7 @@ static const struct {
 	  "  --listen URL        postgresql://127.0.0.1:PORT or mysql://127.0.0.1:PORT\n"
 	  "  --database URL      postgresql://USER@HOST:PORT/NAME or mysql://…; repeatable\n"
 	  "  --password-file FILE  password for each URL that has none\n"
-	  "  --coordinator ADDRESS  treatyd's agent listener, such as tcp://127.0.0.1:7090\n"
+	  "  --coordinator ADDRESS  treatyd's address for agents: tcp://127.0.0.1:7090\n"
 	  "  --application NAME  name towards treatyd; required\n"
 	  "  --key-file FILE     that application's key, if treatyd requires one\n"
 	  "  --metrics-listen ADDRESS  serve /metrics, /healthz and /readyz there\n"
@@ -1034,7 +1043,7 @@ static const struct {
 	  "\n"
 	  "  --database URL      postgresql://USER@HOST:PORT/NAME or mysql://…; repeatable\n"
 	  "  --password-file FILE  password for each URL that has none\n"
-	  "  --coordinator ADDRESS  treatyd's agent listener, such as tcp://127.0.0.1:7090\n"
+	  "  --coordinator ADDRESS  treatyd's address for agents: tcp://127.0.0.1:7090\n"
 	  "  --application NAME  name towards treatyd (default: treaty-run)\n"
 	  "  --key-file FILE     that application's key, if treatyd requires one\n"
 	  "  --name NAME         name of the transaction (default: the command's)\n"
@@ -1271,15 +1280,23 @@ static const struct {
 	  "token create checkout --scope service -o checkout.token" },
 	{ "key create", "key create checkout -o checkout.key" },
 	{ "at check", "at check @shop.dsn --tables orders,stock" },
-	{ "at install", "at install @shop-admin.dsn --grant shop" },
+	{ "doctor", "doctor --token-file admin.token @shop.dsn" },
+	{ "at install",
+	  "at install @shop-admin.dsn --service-role shop --grant agent\n"
+	  "  treaty at install @mysql-admin.dsn --service-role shop --tables orders,stock" },
 	{ "at drain", "at drain @shop-agent.dsn -- python manage.py migrate" },
-	{ "at resolve", "at resolve @shop.dsn tc.example:7090:42 --undo" },
+	{ "at resolve",
+	  "at resolve @shop-admin.dsn tc.example:7090:42 --undo" },
 	{ "store backup",
 	  "store backup /var/lib/treaty /backup/treaty-monday" },
 	{ "agent run",
-	  "agent --database postgresql://treaty@db/shop --coordinator tcp://tc:7090" },
+	  "agent --database postgresql://agent@db/shop --password-file db.password \\\n"
+	  "    --coordinator tcp://tc:7090 --application checkout --key-file checkout.key" },
 	{ "dev", "dev --database postgresql://me@localhost/shop -- pytest" },
-	{ "proxy", "proxy --config proxy.conf" },
+	{ "proxy",
+	  "proxy --listen mysql://127.0.0.1:6306 \\\n"
+	  "    --database mysql://shop@db/shop --password-file db.password \\\n"
+	  "    --coordinator tcp://tc:7090 --application checkout --key-file checkout.key" },
 	{ "run",
 	  "run --config proxy.conf -- psql -v ON_ERROR_STOP=1 -f fix.sql" },
 };

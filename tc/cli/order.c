@@ -2,6 +2,7 @@
 
 #include "base/json.h"
 #include "tc/cli/say.h"
+#include "tc/cli/terms.h"
 
 #include <stdio.h>
 #include <unistd.h>
@@ -168,11 +169,13 @@ static void print_would(struct order *o, const cJSON *answer)
 	struct cli *c = o->cli;
 	const cJSON *after =
 		json_member(json_member(answer, "change"), "after");
+	const char *alias = terms_alias_of(o->command);
 
 	put_safe(&c->out, json_string(answer, "xid"));
 	buf_put_text(&c->out, " is ");
 	put_safe(&c->out, json_string(answer, "status"));
-	buf_printf(&c->out, "; %s would make it ", o->what);
+	buf_printf(&c->out, "; %s would make it ",
+		   alias ? strrchr(alias, ' ') + 1 : o->what);
 	put_safe(&c->out, json_string(after, "status"));
 	buf_put_text(&c->out, ":\n");
 	order_print(c, answer);

@@ -345,8 +345,8 @@ const struct setting settings[] = {
 	{ "receipt_targets", NULL, SET_WORDS, AT(receipt_targets),
 	  0, 0, true,
 	  "URLs, written as in http_targets, that must send a receipt in any case: also\n"
-	  "if they are declared to give none, and for subscriptions and other work that\n"
-	  "version 0.9.0 or older has stored." },
+	  "if they are declared to give none, and for stored subscriptions and other work\n"
+	  "that date from before treatyd required receipts." },
 	{ "call_timeout", NULL, SET_TIME, AT(caller.call_ms_max),
 	  1, DAY, false,
 	  "Maximum duration of one call; command_timeout also applies. So does a\n"

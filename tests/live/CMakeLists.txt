@@ -241,6 +241,7 @@ live_script(proxy_daemon ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-pro
 live_script(proxy_strict ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(cli_purge ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>
             $<TARGET_FILE:trouble>)
+live_script(first_run ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(dirty_rows ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(versions ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(undeclared ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)

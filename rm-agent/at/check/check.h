@@ -37,6 +37,7 @@ struct check_table {
 	struct check_verdict writes[CHECK_WRITES];
 	bool read_only;  /* this user has no privilege to write it */
 	bool id_counter; /* see id_counter.h */
+	bool unlisted;   /* set by table_list_apply(); .writes is then void */
 };
 
 /* A function or procedure whose calls are refused. */
@@ -75,6 +76,7 @@ struct check_report {
 	struct check_undeclared *undeclared;
 	/* Quoted names; the roles as of pg_grants_find_exposed(). Both may be empty. */
 	struct bytes undo_table, exposed_roles;
+	bool hides_list; /* set by table_list_apply(): this user may not read a list */
 	const char *
 		unknown; /* with E_NOTFOUND: the name in .tables that is no table's */
 };

@@ -27,7 +27,7 @@ static const char protect_images[] = "SELECT treaty_at.protect_images();\n";
 static const char allow_publication[] =
 	"SELECT treaty_at.configure('{\"allow_publication\": true}');\n";
 
-/* docs/reference/at-limits.md has the same list. */
+/* For a database that has used the parser. docs/reference/parser-limits.md has the same list. */
 static const char changed_promises[] =
 	"\nCapture differs from the parser:\n"
 	"  - Every writer waits for undecided rows, and gets 40001 if their transaction rolls\n"
@@ -43,6 +43,14 @@ static const char changed_promises[] =
 	"    role, unless that is in --grant or has pg_read_all_data. Once any table has\n"
 	"    row-level security, it needs BYPASSRLS too.\n"
 	"  - Seata's client can no longer write here.\n";
+
+static const char first_install[] =
+	"\nOther writers now wait for undecided rows, and must retry after SQLSTATE 40001.\n"
+	"pg_dump needs SELECT on the tables of the schema treaty_at. See docs/guides/capture.md.\n";
+
+static const char next_steps[] =
+	"\nNext: treaty agent --database URL --coordinator ADDRESS, or treaty dev --database URL\n"
+	"Then give each service TREATY_COORDINATOR_URL, and check it: treaty doctor URL\n";
 
 static const char refuse_unsupported[] =
 	"DO $$\n"
@@ -238,19 +246,28 @@ static int print_result(struct admin *a, const struct install_options *o)
 		buf_put_char(&c->out, '\n');
 		return install_summary_warn(c, &summary);
 	}
-	capture_report_print(c, &report, &verdicts);
-	if (!o->grant && a->state.mode == CAPTURE_ABSENT)
-		buf_put_text(
-			&c->out,
-			"Only this admin may run phase two. For an agent with another user, run:\n"
-			"  GRANT SELECT, DELETE ON ALL TABLES IN SCHEMA treaty_at TO ROLE\n");
+	capture_report_print(c, &report, &verdicts, summary.database);
 	if (capture_is_outdated(&a->state))
 		buf_printf(
 			&c->out,
 			"Its functions are upgraded from version %u to %d; the stored format is the same.\n",
 			a->state.version, CAPTURE_VERSION);
-	buf_put_text(&c->out, changed_promises);
 	install_summary_print(c, &summary);
+	for (const char *const *role = o->grant; role && *role; role++) {
+		buf_put_text(&c->out, "The role ");
+		put_safe(&c->out, bytes_of(*role));
+		buf_put_text(
+			&c->out,
+			" may unlock and restore rows, as an agent does.\n");
+	}
+	if (!o->grant && a->state.mode == CAPTURE_ABSENT)
+		buf_put_text(
+			&c->out,
+			"Only this admin may unlock and restore rows. For an agent's own role, add --grant ROLE.\n");
+	if (!capture_is_in_use(a->state.mode))
+		buf_put_text(&c->out, summary.has_undo_table ? changed_promises
+							     : first_install);
+	buf_put_text(&c->out, next_steps);
 	rc = cli_flush(c);
 	return rc == EXIT_OK ? install_summary_warn(c, &summary) : rc;
 }

@@ -280,21 +280,29 @@ static void print_drain(struct cli *c, const struct db_result *drains, size_t i)
 }
 
 void capture_report_print(struct cli *c, const struct capture_report *r,
-			  const struct check_report *verdicts)
+			  const struct check_report *verdicts,
+			  struct bytes installed_in)
 {
 	size_t covered = 0;
 
 	for (size_t i = 0; i < verdicts->n_tables; i++)
 		covered += !verdicts->tables[i].writes[0].reasons;
-	if (!r->state.id[0])
+	if (!r->state.id[0]) {
 		buf_put_text(
 			&c->out,
 			"Capture is installed, but this role cannot use its schema.\n");
-	else
+	} else if (installed_in.len > 0) {
+		buf_put_text(&c->out, "Installed capture in \"");
+		put_safe(&c->out, installed_in);
+		buf_printf(&c->out,
+			   "\": %zu of %zu tables, and all later ones.\n",
+			   covered, verdicts->n_tables);
+	} else {
 		buf_printf(
 			&c->out,
 			"Capture (format %s) covers %zu of %zu tables, and will cover later ones.\n",
 			r->state.format, covered, verdicts->n_tables);
+	}
 	if (r->native_library.len > 0) {
 		buf_put_text(&c->out, "Its extension ");
 		put_safe(&c->out, r->native_library);

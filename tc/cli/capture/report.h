@@ -49,8 +49,10 @@ MUST_CHECK int capture_report_verdicts(const struct capture_report *r,
 				       struct arena *arena,
 				       struct check_report *out);
 
+/* `installed_in` is the database's name after an install, and otherwise empty. */
 void capture_report_print(struct cli *c, const struct capture_report *r,
-			  const struct check_report *verdicts);
+			  const struct check_report *verdicts,
+			  struct bytes installed_in);
 /* Adds the member "capture". */
 void capture_report_put_json(struct json *j, const struct capture_report *r);
 

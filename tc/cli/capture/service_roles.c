@@ -43,13 +43,17 @@ int install_summary_read(struct install_summary *out, struct admin *a,
 	struct db_result r;
 	int rc = capture_query(
 		a->db,
-		"SELECT treaty_at.keeps_former_rows(), treaty_at.settings() ? 'service_roles'",
+		"SELECT treaty_at.keeps_former_rows(), treaty_at.settings() ? 'service_roles',"
+		" EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attname = 'rollback_info'),"
+		" pg_catalog.current_database()",
 		NULL, &a->cli->arena, &r);
 
 	if (rc != OK)
 		return rc;
 	s.reads_wait = bytes_equal(db_value(&r, 0, 0).data, BYTES("t"));
 	s.has_service_role = bytes_equal(db_value(&r, 0, 1).data, BYTES("t"));
+	s.has_undo_table = bytes_equal(db_value(&r, 0, 2).data, BYTES("t"));
+	s.database = db_value(&r, 0, 3).data;
 	s.needs_restart = s.reads_wait && capture_is_in_use(a->state.mode) &&
 			  (!a->state.wait_reads ||
 			   a->state.version < DEFAULT_READS_VERSION);
@@ -72,8 +76,8 @@ void install_summary_print(struct cli *c, const struct install_summary *s)
 	buf_put_text(
 		&c->out,
 		s->reads_wait
-			? "\nReads in global transactions wait for undecided rows.\n"
-			: "\nReads do not wait, so a global transaction can commit a value that is then rolled back.\nTo end that, install with --wait-reads.\n");
+			? "Reads in global transactions wait for undecided rows.\n"
+			: "Reads do not wait, so a global transaction can commit a value that is then rolled back.\nTo end that, install with --wait-reads.\n");
 	if (s->needs_restart)
 		buf_put_text(
 			&c->out,
@@ -86,7 +90,9 @@ void install_summary_print(struct cli *c, const struct install_summary *s)
 		buf_put_text(&c->out, role->is_enforced ? "All sessions of "
 							: "New sessions of ");
 		put_safe(&c->out, bytes_of(role->name));
-		buf_put_text(&c->out, " are strict, and their reads wait.\n");
+		buf_put_text(
+			&c->out,
+			" are strict: a write needs a global transaction, or outside.\n");
 		if (role->is_enforced)
 			buf_put_text(
 				&c->out,
@@ -96,12 +102,6 @@ void install_summary_print(struct cli *c, const struct install_summary *s)
 		buf_put_text(
 			&c->out,
 			"To refuse writes without an xid, give --service-role ROLE for each service that connects directly.\n");
-	buf_put_text(
-		&c->out,
-		"Next: start \"treaty agent\", and give each service TREATY_COORDINATOR_URL.\n");
-	buf_put_text(
-		&c->out,
-		"Then run \"treaty doctor DSN\" with the service's URL and environment.\n");
 }
 
 void install_summary_put_json(struct json *j, const struct install_summary *s)

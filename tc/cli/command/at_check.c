@@ -1,10 +1,12 @@
 #include "tc/cli/commands.h"
 
 #include "base/json.h"
+#include "base/wire/listed_tables.h"
 #include "rm-agent/at/check/check.h"
 #include "tc/cli/capture/report.h"
 #include "tc/cli/database.h"
 #include "tc/cli/doctor/checks.h"
+#include "tc/cli/mysql/table_list.h"
 #include "tc/cli/options.h"
 #include "tc/cli/table.h"
 
@@ -22,8 +24,14 @@ static const char *const states[] = { [CHECK_PROTECTED] = "protected",
 
 struct summary {
 	size_t tables[ARRAY_LEN(states)]; /* by their worst verdict */
+	size_t unlisted;                  /* in none of those */
 	bool ready;
 };
+
+static const char *state_name(const struct check_table *t, size_t write)
+{
+	return t->unlisted ? "unlisted" : states[t->writes[write].state];
+}
 
 static enum check_state worst_of(const struct check_table *t)
 {
@@ -35,14 +43,21 @@ static enum check_state worst_of(const struct check_table *t)
 	return worst;
 }
 
-static struct summary sum_up(const struct check_report *r, bool strict)
+/* A list leaves tables out on purpose, so those count only if the user has asked about them. */
+static struct summary sum_up(const struct check_report *r, bool strict,
+			     bool has_named_tables)
 {
 	struct summary s = { .ready = false };
 
-	for (size_t i = 0; i < r->n_tables; i++)
-		s.tables[worst_of(&r->tables[i])]++;
+	for (size_t i = 0; i < r->n_tables; i++) {
+		if (r->tables[i].unlisted)
+			s.unlisted++;
+		else
+			s.tables[worst_of(&r->tables[i])]++;
+	}
 	s.ready = !r->missing && s.tables[CHECK_REFUSED] == 0 &&
-		  !(strict && s.tables[CHECK_PARTLY] > 0);
+		  !(strict && s.tables[CHECK_PARTLY] > 0) &&
+		  !(has_named_tables && s.unlisted > 0);
 	return s;
 }
 
@@ -53,13 +68,14 @@ static const char *kind_of(const struct check_routine *routine)
 
 /* ---- JSON ---- */
 
-static void put_verdict(struct json *j, const char *member,
-			const struct check_verdict *v)
+static void put_verdict(struct json *j, const struct check_table *t,
+			size_t write)
 {
-	json_object(j, member);
-	json_text(j, "state", bytes_of(states[v->state]));
+	json_object(j, members[write]);
+	json_text(j, "state", bytes_of(state_name(t, write)));
 	json_array(j, "reasons");
-	for (const struct check_reason *r = v->reasons; r; r = r->next) {
+	for (const struct check_reason *r = t->writes[write].reasons; r;
+	     r = r->next) {
 		json_object(j, NULL);
 		json_text(j, "code", bytes_of(r->code));
 		json_text_or_null(j, "when", r->when);
@@ -83,6 +99,7 @@ static void print_json(struct cli *c, const struct check_report *r,
 	json_bool(&j, "ready", s->ready);
 	for (size_t i = 0; i < ARRAY_LEN(states); i++)
 		json_number(&j, states[i], s->tables[i]);
+	json_number(&j, "unlisted", s->unlisted);
 	json_array(&j, "tables");
 	for (const struct check_table *t = r->tables;
 	     t < r->tables + r->n_tables; t++) {
@@ -92,7 +109,7 @@ static void print_json(struct cli *c, const struct check_report *r,
 		json_bool(&j, "read_only", t->read_only);
 		json_bool(&j, "id_counter", t->id_counter);
 		for (size_t w = 0; w < CHECK_WRITES; w++)
-			put_verdict(&j, members[w], &t->writes[w]);
+			put_verdict(&j, t, w);
 		json_end(&j);
 	}
 	json_end(&j);
@@ -155,8 +172,7 @@ static void print_tables(struct cli *c, const struct check_report *r)
 	     t < r->tables + r->n_tables; t++) {
 		table_cell(&table, full_name(c, t));
 		for (size_t w = 0; w < CHECK_WRITES; w++)
-			table_cell(&table,
-				   bytes_of(states[t->writes[w].state]));
+			table_cell(&table, bytes_of(state_name(t, w)));
 		table_cell(&table, bytes_of(remark_of(t)));
 		table_row_paint(&table, paints[worst_of(t)]);
 	}
@@ -291,6 +307,18 @@ static void print_text(struct cli *c, const struct check_report *r,
 		"\n%s for AT mode. Tables: %zu protected, %zu partly, %zu with a refused write.\n",
 		s->ready ? "Ready" : "Not ready", s->tables[CHECK_PROTECTED],
 		s->tables[CHECK_PARTLY], s->tables[CHECK_REFUSED]);
+	if (s->unlisted > 0)
+		buf_printf(
+			&c->out,
+			"%zu more %s unlisted, so global transactions cannot write or lock %s.\n"
+			"    to allow one: " TABLE_LIST_REMEDY "\n",
+			s->unlisted, s->unlisted == 1 ? "is" : "are",
+			s->unlisted == 1 ? "it" : "them");
+	if (r->hides_list)
+		buf_put_text(
+			&c->out,
+			"This user may not read " LISTED_TABLE
+			". If the database has that list, the tables that it leaves out are refused.\n");
 	if (r->undeclared)
 		buf_put_text(
 			&c->out,
@@ -320,6 +348,8 @@ static int check_database(struct cli *c, struct db *db,
 			     ? capture_report_verdicts(&capture, o->tables,
 						       &c->arena, &report)
 			     : at_check(db, o, &c->arena, &report);
+	if (rc == OK)
+		rc = table_list_apply(db, &c->arena, &report);
 	if (rc == E_NOTFOUND && report.unknown) {
 		complain("this user sees no table \"%s\" in the database",
 			 report.unknown);
@@ -336,7 +366,7 @@ static int check_database(struct cli *c, struct db *db,
 			"this user sees no table in the database; check the DSN and the user's privileges");
 		return EXIT_NOT_FOUND;
 	}
-	summary = sum_up(&report, strict);
+	summary = sum_up(&report, strict, o->tables != NULL);
 	exam_init(&exam, &setup, db);
 	exam.capture = &capture;
 	exam_safeguards(&exam);
@@ -344,7 +374,7 @@ static int check_database(struct cli *c, struct db *db,
 	if (c->json) {
 		print_json(c, &report, &summary, &capture, &setup);
 	} else if (capture.in_use) {
-		capture_report_print(c, &capture, &report);
+		capture_report_print(c, &capture, &report, BYTES(""));
 		doctor_print_warnings(&setup);
 		buf_printf(
 			&c->out, "\n%s for AT mode, with capture%s.\n",

@@ -120,12 +120,12 @@ static void check_receipts(struct doctor *d, const cJSON *setup)
 	} else if (*allowed) {
 		doctor_add(
 			d, DOCTOR_RECEIPT_TARGETS, FOUND_OK,
-			"new work needs a receipt, except for these URLs: %s",
+			"participants must send a receipt, except at these URLs: %s",
 			allowed);
 	} else {
 		doctor_add(
 			d, DOCTOR_RECEIPT_TARGETS, FOUND_OK,
-			"new work needs a receipt, unless its definition says otherwise");
+			"a participant must send a receipt, unless it is declared to give none");
 	}
 	if (*unmatched) {
 		doctor_add(
@@ -224,7 +224,7 @@ static void check_hold(struct doctor *d)
 			"settle the transactions in doubt, as docs/operate/backup.md says, and then run",
 			"treaty hold release");
 	} else {
-		doctor_add(d, DOCTOR_HOLD, FOUND_OK, "treatyd is not on hold");
+		doctor_add_unused(d, DOCTOR_HOLD, "treatyd is not on hold");
 	}
 	answer_free(&a);
 }
@@ -240,7 +240,7 @@ static void check_store(struct doctor *d)
 	    bytes_equal(json_string(a.json, "code"), BYTES("not_found"))) {
 		doctor_add(
 			d, DOCTOR_STORE_REPLICATION, FOUND_OK,
-			"treatyd has one local store, so no failover loses a decision; keep it on a mirrored disk");
+			"treatyd keeps its state on a local disk, so no failover loses a decision; mirror that disk");
 	} else if (rc != EXIT_OK) {
 		doctor_add_unanswered(d, DOCTOR_STORE_REPLICATION, "read", &a);
 	} else if (bytes_equal(replication, BYTES("synchronous"))) {

@@ -164,12 +164,16 @@ static void check_version_columns(struct exam *e)
 							 declared_data(e)));
 	if (!*missing && d->last != before)
 		return;
+	if (r.n_rows == 0) {
+		doctor_add_unused(
+			d, DOCTOR_VERSION_COLUMNS,
+			"no undeclared column is named like a version counter");
+		return;
+	}
 	if (!*missing) {
 		doctor_add(
-			d, DOCTOR_VERSION_COLUMNS, FOUND_OK, "%s",
-			r.n_rows > 0
-				? "this proxy declares each column that is named like a version counter; every agent needs the same list"
-				: "no undeclared column is named like a version counter");
+			d, DOCTOR_VERSION_COLUMNS, FOUND_OK,
+			"this proxy declares each column that is named like a version counter; every agent needs the same list");
 		return;
 	}
 	doctor_add(
@@ -324,7 +328,11 @@ static void check_purges(struct exam *e)
 				"it only has the columns of Treaty's table, and may be an archive or another coordinator's; if this coordinator's services use it, add it to --tables of the daily \"treaty database purge\"",
 				NULL);
 	}
-	if (d->last == before)
+	if (tables.n == 0)
+		doctor_add_unused(
+			d, DOCTOR_PURGE,
+			"this user sees no table of a barrier or of Once");
+	else if (d->last == before)
 		doctor_add(
 			d, DOCTOR_PURGE, FOUND_OK,
 			"this user sees no row of a barrier or of Once that is older than %d days",

@@ -105,7 +105,7 @@ static void check_other_writers(struct exam *e, const char *login)
 	if (rc == E_DENIED) {
 		doctor_add(
 			d, DOCTOR_OTHER_WRITERS, FOUND_UNCHECKED,
-			"this login may not see which others can write past Treaty");
+			"this login may not see which others can bypass Treaty");
 		doctor_fix(d, "to list them, " FIX_AS_ADMIN,
 			   "treaty at check \"$ADMIN_DSN\"");
 		return;
@@ -116,11 +116,11 @@ static void check_other_writers(struct exam *e, const char *login)
 	grants_put_writers(&writers, &g, login);
 	if (writers.len == 0) {
 		doctor_add(d, DOCTOR_OTHER_WRITERS, FOUND_OK,
-			   "no other login can write past Treaty");
+			   "no other login can bypass Treaty");
 		return;
 	}
 	doctor_add(d, DOCTOR_OTHER_WRITERS, FOUND_WARNING,
-		   "these other logins can write past Treaty: %s",
+		   "these other logins can bypass Treaty with a write: %s",
 		   doctor_text(d, &writers));
 	doctor_fix(
 		d,

@@ -123,6 +123,16 @@ void doctor_add(struct doctor *d, enum finding_code code,
 	d->last = f;
 }
 
+void doctor_add_unused(struct doctor *d, enum finding_code code,
+		       const char *what)
+{
+	const struct finding *before = d->last;
+
+	doctor_add(d, code, FOUND_OK, "%s", what);
+	if (d->last != before)
+		d->last->is_unused = true;
+}
+
 void doctor_fix(struct doctor *d, const char *remedy, const char *command)
 {
 	if (!d->last)
@@ -197,6 +207,8 @@ void doctor_print(const struct doctor *d)
 			n_ignored++;
 			continue;
 		}
+		if (f->is_unused)
+			continue;
 		if (f->subject != subject) {
 			buf_put_text(&c->out, subject ? "\n" : "");
 			subject = f->subject;

@@ -62,6 +62,7 @@ struct finding {
 	struct finding *next;
 	enum finding_code code;
 	enum finding_status status;
+	bool is_unused; /* see doctor_add_unused() */
 	const char *subject, *what;
 	const char *remedy, *command; /* either may be NULL */
 };
@@ -89,6 +90,10 @@ const char *doctor_shell_word(struct doctor *d, struct bytes text);
 void doctor_add(struct doctor *d, enum finding_code code,
 		enum finding_status status, const char *fmt, ...)
 	PRINTF_LIKE(4, 5);
+/* Adds FOUND_OK for a feature that the setup does not use. Only --json shows it, because its line
+ * would have words that the reader need not learn. */
+void doctor_add_unused(struct doctor *d, enum finding_code code,
+		       const char *what);
 /* Completes the last finding. The remedy says where the command goes, if there is one. */
 void doctor_fix(struct doctor *d, const char *remedy, const char *command);
 

@@ -106,8 +106,8 @@ void doctor_check_grants(struct doctor *d)
 				d, json_string(application, "application"));
 		}
 		if (n == 0)
-			doctor_add(
-				d, DOCTOR_INHERITED_GRANT, FOUND_OK,
+			doctor_add_unused(
+				d, DOCTOR_INHERITED_GRANT,
 				"no token or key has the grant that 0.9.0 gave to all");
 	}
 	answer_free(&tokens);

@@ -1,6 +1,7 @@
 #include "tc/cli/doctor/checks.h"
 
 #include "rm-agent/identity/lineage.h"
+#include "tc/cli/mysql/table_list.h"
 
 #define FIX_AGENT                                                              \
 	"treaty agent --database \"$AGENT_DSN\" --coordinator \"$COORDINATOR\""
@@ -29,7 +30,7 @@ static void check_tables(struct exam *e)
 	struct doctor *d = e->doctor;
 	struct capture_report capture = *e->capture;
 	struct check_report r = { 0 };
-	size_t n_limited = 0;
+	size_t n_limited = 0, n_unlisted = 0;
 
 	capture.has_agent = true;                /* no_agent reports that */
 	capture.state.version = CAPTURE_VERSION; /* and capture_version that */
@@ -39,7 +40,9 @@ static void check_tables(struct exam *e)
 			    ? capture_report_verdicts(&capture, NULL,
 						      &d->cli->arena, &r)
 			    : at_check(e->db, &(struct check_options){ 0 },
-				       &d->cli->arena, &r)))
+				       &d->cli->arena, &r)) ||
+	    !exam_succeeded(e, DOCTOR_TABLES,
+			    table_list_apply(e->db, &d->cli->arena, &r)))
 		return;
 	for (const struct check_privilege *p = r.missing; p; p = p->next)
 		add_reported(d, DOCTOR_TABLES, FOUND_PROBLEM, p->what,
@@ -47,6 +50,7 @@ static void check_tables(struct exam *e)
 	for (size_t i = 0; i < r.n_tables; i++) {
 		const struct check_verdict *w = r.tables[i].writes;
 
+		n_unlisted += r.tables[i].unlisted;
 		n_limited += w[CHECK_INSERT].reasons ||
 			     w[CHECK_UPDATE].reasons || w[CHECK_DELETE].reasons;
 	}
@@ -54,7 +58,7 @@ static void check_tables(struct exam *e)
 		doctor_add(
 			d, DOCTOR_TABLES, FOUND_WARNING,
 			"%zu of %zu tables are excluded, or refuse some writes",
-			n_limited, r.n_tables);
+			n_limited, r.n_tables - n_unlisted);
 		doctor_fix(d, "read the reasons", "treaty at check \"$DSN\"");
 	} else if (r.n_tables == 0) {
 		doctor_add(d, DOCTOR_TABLES, FOUND_UNCHECKED,
@@ -62,7 +66,9 @@ static void check_tables(struct exam *e)
 	} else if (!r.missing) {
 		doctor_add(
 			d, DOCTOR_TABLES, FOUND_OK,
-			"AT mode can protect each table (%zu)%s", r.n_tables,
+			"AT mode can protect each %stable (%zu)%s",
+			n_unlisted > 0 ? "listed " : "",
+			r.n_tables - n_unlisted,
 			capture.in_use && e->route == ROUTE_DIRECT
 				? ""
 				: " with the rights of this URL's user; rollbacks run as the proxy's or agent's user, so also run \"treaty at check\" with its --database URL");
@@ -95,8 +101,8 @@ static void check_native(struct exam *e)
 	struct doctor *d = e->doctor;
 
 	if (e->capture->native_library.len == 0) {
-		doctor_add(
-			d, DOCTOR_NATIVE, FOUND_OK,
+		doctor_add_unused(
+			d, DOCTOR_NATIVE,
 			"capture runs in PL/pgSQL, and needs no library on the server");
 		return;
 	}
@@ -245,8 +251,9 @@ static struct bytes find_resource_id(struct exam *e)
 		if (!exam_succeeded(e, DOCTOR_AGENTS, rc))
 			return BYTES("");
 	}
-	doctor_add(e->doctor, DOCTOR_AGENTS, FOUND_UNCHECKED,
-		   "this user finds no resource id that an agent has stored");
+	doctor_add(
+		e->doctor, DOCTOR_AGENTS, FOUND_UNCHECKED,
+		"this user finds no sign that an agent has served this database");
 	return BYTES("");
 }
 

@@ -74,7 +74,7 @@ static void check_parser_reads(struct exam *e)
 	}
 	doctor_add(
 		d, DOCTOR_WAITING_READS, FOUND_PROBLEM,
-		"reads do not wait, so a block can commit a value that was rolled back");
+		"reads do not wait, so a global transaction can commit a value that was rolled back");
 	doctor_fix(d, FIX_PROXY, "--wait-keys");
 }
 
@@ -184,8 +184,8 @@ static void check_captured_reads(struct exam *e)
 	}
 	doctor_add(
 		d, DOCTOR_WAITING_READS, FOUND_PROBLEM, "%s",
-		waits ? "the session's reads must wait, but the database is not set up for that, so every block fails"
-		      : "reads do not wait, so a block can commit a value that was rolled back");
+		waits ? "the session's reads must wait, but the database is not set up for that, so every global transaction fails"
+		      : "reads do not wait, so a global transaction can commit a value that was rolled back");
 	if (!e->capture->state.wait_reads ||
 	    (column_is(&session, READS, "") &&
 	     capture_is_outdated(&e->capture->state)))
@@ -260,7 +260,7 @@ static void check_wide_waits(struct exam *e)
 		return;
 	if (column_is(&r, 0, "")) {
 		doctor_add(d, DOCTOR_WIDE_WAITS, FOUND_OK,
-			   "conditions can narrow the waits in each table");
+			   "no table makes a read wait for all of its writers");
 		return;
 	}
 	doctor_add(

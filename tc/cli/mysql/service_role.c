@@ -474,8 +474,8 @@ static void print_result(struct admin *a, const struct grants *g,
 	}
 	buf_put_text(
 		&c->out,
-		"Next: start \"treaty proxy\", and give migrations a login of their own.\n"
-		"Then run \"treaty doctor DSN\" with the service's URL and environment.\n");
+		"\nNext: start treaty proxy or treaty dev, and give migrations a login of their own.\n"
+		"Then give each service TREATY_COORDINATOR_URL, and check it: treaty doctor URL\n");
 }
 
 int service_role_install(struct admin *a, const char *const *names,

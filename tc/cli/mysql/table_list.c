@@ -36,18 +36,23 @@ static int complain_of_list(struct admin *a)
 }
 
 /* A missing table has no row. Codes as db_exec(). */
-static int read_list(struct admin *a, struct db_result *out)
+static int query_list(struct db *db, struct arena *arena, struct db_result *out)
 {
 	const int rc =
-		run_list_query(a,
-			       "SELECT version, state, names FROM " LISTED_TABLE
-			       " WHERE id = 1",
-			       NULL, out);
+		capture_query(db,
+			      "SELECT version, state, names FROM " LISTED_TABLE
+			      " WHERE id = 1",
+			      NULL, arena, out);
 
-	if (rc == OK || !db_table_is_missing(db_error(a->db)))
+	if (rc == OK || !db_table_is_missing(db_error(db)))
 		return rc;
 	*out = (struct db_result){ 0 };
 	return OK;
+}
+
+static int read_list(struct admin *a, struct db_result *out)
+{
+	return query_list(a->db, &a->cli->arena, out);
 }
 
 static bool has_state(const struct db_result *row, const char *state)
@@ -194,6 +199,82 @@ int table_list_uninstall(struct admin *a)
 	return row.n_rows == 0 ? EXIT_OK : change_list(a, LISTED_ALL);
 }
 
+/* ---- treaty at check ---- */
+
+/* The parent, the child, and whether a DELETE and an UPDATE of the parent write the child. */
+static const char cascades_sql[] =
+	"SELECT REFERENCED_TABLE_NAME, TABLE_NAME, MAX(DELETE_RULE IN ('CASCADE', 'SET NULL')),"
+	" MAX(UPDATE_RULE IN ('CASCADE', 'SET NULL')) FROM information_schema.REFERENTIAL_CONSTRAINTS"
+	" WHERE CONSTRAINT_SCHEMA = DATABASE() AND UNIQUE_CONSTRAINT_SCHEMA = DATABASE() GROUP BY 1, 2";
+
+static int add_unlisted_child(struct check_verdict *v, struct bytes child,
+			      struct arena *arena)
+{
+	struct check_reason *why = arena_alloc(arena, sizeof *why);
+	struct buf when;
+
+	buf_init(&when, &arena->as_mem);
+	buf_printf(&when, "if it cascades to %.*s", SPAN(child));
+	if (!why || buf_error(&when) != OK)
+		return E_NOMEM;
+	*why = (struct check_reason){
+		.next = v->reasons,
+		.code = "unlisted_child",
+		.when = buf_bytes(&when),
+		.what = BYTES("that table is unlisted"),
+		.remedy = BYTES(TABLE_LIST_REMEDY),
+	};
+	v->reasons = why;
+	if (v->state == CHECK_PROTECTED)
+		v->state = CHECK_PARTLY;
+	return OK;
+}
+
+int table_list_apply(struct db *db, struct arena *arena,
+		     struct check_report *report)
+{
+	struct db_result row, cascades;
+	struct bytes names;
+	int rc;
+
+	if (db_dialect(db) != DIALECT_MYSQL)
+		return OK;
+	rc = query_list(db, arena, &row);
+	report->hides_list = rc != OK && db_error(db)->class == DB_PERMISSION;
+	if (rc != OK || row.n_rows == 0)
+		return report->hides_list ? OK : rc;
+	names = db_value(&row, 0, ROW_NAMES).data;
+	rc = capture_query(db, cascades_sql, NULL, arena, &cascades);
+	for (size_t i = 0; rc == OK && i < report->n_tables; i++) {
+		struct check_table *t = &report->tables[i];
+
+		if (!listed_tables_have(names, t->name)) {
+			t->unlisted = true;
+			memset(t->writes, 0, sizeof t->writes);
+			continue;
+		}
+		for (size_t k = 0; rc == OK && k < cascades.n_rows; k++) {
+			const struct bytes child =
+				db_value(&cascades, k, 1).data;
+
+			if (!bytes_equal(db_value(&cascades, k, 0).data,
+					 t->name) ||
+			    listed_tables_have(names, child))
+				continue;
+			if (value_number(db_value(&cascades, k, 2)) > 0)
+				rc = add_unlisted_child(
+					&t->writes[CHECK_DELETE], child, arena);
+			if (rc == OK &&
+			    value_number(db_value(&cascades, k, 3)) > 0)
+				rc = add_unlisted_child(
+					&t->writes[CHECK_UPDATE], child, arena);
+		}
+	}
+	return rc;
+}
+
+/* ---- output ---- */
+
 void table_list_print(struct admin *a, const struct table_list_result *r,
 		      struct json *j)
 {
@@ -226,6 +307,6 @@ void table_list_print(struct admin *a, const struct table_list_result *r,
 	if (!r->is_enforced)
 		buf_put_text(
 			out,
-			"The list is pending. It takes effect once a proxy or agent has reported it to treatyd,\n"
-			"no global transaction holds a row of another table, and no node runs 0.9.0.\n");
+			"The list is pending until a proxy or agent has reported it to a treatyd that is up to date,\n"
+			"and no other table has an undecided row.\n");
 }

@@ -367,7 +367,7 @@ def capture_is_installed_recovered_and_checked():
     w.sql(shop, "ALTER EVENT TRIGGER " + w.sql(shop, "SELECT min(evtname) FROM pg_event_trigger") + " DISABLE")
     hosts = f"postgresql://boss@{server},{server}/shop"
     Dev(DIRECT + "pg -c 'TABLE account'", databases=[hosts]).ends(
-        0, f"(?s)capture has a problem.*direct 1 +{hosts}.target_session_attrs="
+        0, f"(?s)capture has a problem.*direct, use this one: {hosts}.target_session_attrs="
     )
 
 

@@ -330,6 +330,25 @@ def no_report_over_http_cancels_an_undo() -> None:
     check_equal("the stock", value(f"SELECT stock FROM item WHERE id = {row}"), "10")
 
 
+def at_check_calls_no_unlisted_table_protected() -> None:
+    """The oracle is the proxy, which refuses each write that the check does not call protected."""
+    set_list(LISTED + ",topic")
+    done = w.tc.treaty("at", "check", DIRECT, "--json")
+    report = json.loads(done.stdout)
+    states = {t["name"]: [t[write]["state"] for write in ("insert", "update", "delete")] for t in report["tables"]}
+    check_equal("an unlisted table", states["member"], ["unlisted"] * 3)
+    check("its write", is_refused(LOGIN.format(1), "member"))
+    check_equal("a listed table", states["item"], ["protected"] * 3)
+    check_equal("the parent of an unlisted table", states["topic"], ["protected", "protected", "partly"])
+    connect("", "INSERT INTO topic VALUES (77)", "INSERT INTO post VALUES (77, 77)")
+    check("its cascade", is_refused("DELETE FROM topic WHERE id = 77", "post"))
+    check_equal("the counts", (report["protected"], report["partly"], report["unlisted"]), (2, 1, len(states) - 3))
+    check_equal("the exit status", done.returncode, 0)
+    named = w.tc.treaty("at", "check", DIRECT, "--tables", "item,member")
+    check("a table that is asked for", named.returncode == 9 and "1 more is unlisted" in named.stdout, named)
+    check("the doctor", "1 of 3 tables" in (said := w.tc.treaty("doctor", DIRECT).stdout), said)
+
+
 def the_doctor_takes_the_list_for_no_table_of_the_application() -> None:
     set_list(LISTED)
     for command in ("doctor",), ("at", "check"):
@@ -429,6 +448,7 @@ ALONE = [
     a_branch_may_lock_only_listed_tables,
     a_recorded_store_keeps_its_list,
     no_report_over_http_cancels_an_undo,
+    at_check_calls_no_unlisted_table_protected,
     the_doctor_takes_the_list_for_no_table_of_the_application,
     a_shorter_list_waits_for_the_holders,
     a_longer_list_waits_for_forwarded_statements,

@@ -314,7 +314,7 @@ static int create(struct cli *c, const struct key_order *o,
 		(void)unlink(o->file);
 	if (rc == EXIT_OK && !c->json && json_member(a.json, "unsigned"))
 		complain(
-			"this is the first key of %s, so its agents must sign from now on: one without the key file is refused when it next connects or adds a resource. "
+			"this is the first key of %s, so each of its programs needs it from now on: one without the key file is refused, at the latest when it next connects. "
 			"To undo that: treaty key revoke %s %.*s --allow-unsigned",
 			o->application, o->application,
 			(int)json_string(a.json, "key_id").len,

@@ -566,6 +566,23 @@ static void test_a_new_scope_waits_until_no_node_runs_0_9_0(void **state)
 	world_port.group = NULL;
 }
 
+/* As texts, "0.10.0" sorts before "0.9.0". */
+static void test_a_release_with_two_digits_is_newer_than_0_9_0(void **state)
+{
+	static const char metrics[] =
+		"{\"label\":\"p\",\"scopes\":[\"metrics\"]}";
+
+	(void)state;
+	world_port.group = put_cluster;
+	cluster_nodes =
+		NODE("a", "0.10.0", "leader") "," NODE("b", "0.9.0", "standby");
+	expect_post("/api/v1/tokens", metrics, 409, "runs 0.9.0");
+	cluster_nodes = NODE("a", "0.10.0", "leader") "," NODE("b", "0.10.0",
+							       "standby");
+	expect_post("/api/v1/tokens", metrics, 201, "tty_");
+	world_port.group = NULL;
+}
+
 int main(void)
 {
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
@@ -584,6 +601,7 @@ int main(void)
 		TEST(test_a_refusal_says_what_would_do),
 		TEST(test_a_call_knows_who_asks),
 		TEST(test_a_new_scope_waits_until_no_node_runs_0_9_0),
+		TEST(test_a_release_with_two_digits_is_newer_than_0_9_0),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

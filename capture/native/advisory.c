@@ -5,10 +5,17 @@
 
 static object_access_hook_type next_access;
 
-/* It lasts for the local transaction, because PL/pgSQL announces an expression's calls only once. */
+/*
+ * True once the application may have called a lock function. It stays set for the whole
+ * local transaction, because PL/pgSQL prepares an expression only once in a transaction,
+ * and its later calls do not reach on_access().
+ */
 static bool may_have_locks;
 
-/* Capture's own functions take advisory locks too. They run as its admin, and with this path. */
+/*
+ * True inside capture's own functions, whose advisory locks must not be kept. Those
+ * functions run as capture's admin, and with this search_path.
+ */
 static bool is_in_capture(void)
 {
 	HeapTuple schema;
@@ -51,6 +58,10 @@ static bool takes_lock(Oid function)
 	}
 }
 
+/*
+ * The object access hook. The server calls it when it prepares an expression that calls a
+ * function.
+ */
 static void on_access(ObjectAccessType access, Oid catalog, Oid object,
 		      int part, void *argument)
 {

@@ -2,15 +2,21 @@
 #define CAPTURE_NATIVE_BRANCH_H
 
 /*
- * The usual cases of enter(), join(), close_and_describe() and release(). Each returns false
- * or NULL if PL/pgSQL must do the work, and has then done nothing that PL/pgSQL would not do.
+ * The fast paths of a branch's life: enter(), join(), close_and_describe() and release().
+ * Each function returns false or NULL if PL/pgSQL must do the work. It has then done
+ * nothing that PL/pgSQL would not do too, such as taking a lock.
  */
 
 #include "capture/native/session.h"
 
 #pragma GCC visibility push(hidden)
 
-/* The first keys of schema/names.sql. */
+/*
+ * The first keys of capture's advisory locks. Each must equal its function in
+ * schema/names.sql, such as join_lock(), or sessions with and without the library would
+ * not exclude each other. NUMBER_LOCK is number_lock(0), and the next three keys belong
+ * to it too.
+ */
 enum {
 	JOIN_LOCK = 7090,
 	SEAL_LOCK = 7092,
@@ -22,20 +28,32 @@ enum {
 
 void branch_init(void);
 
-/* Both start the hook if they can, whatever they return. */
+/*
+ * The fast paths of enter(), and of join() with `seal`. Either function may have turned
+ * the executor hook on for the local transaction, even if it returns false.
+ */
 bool branch_enter(const char *xid);
 bool branch_join(const char *xid);
 
-/* The rest of enter_outside(), once treaty.outside is set. True if it has started the hook. */
+/*
+ * Does the rest of enter_outside() for a local transaction without an xid. True if it has
+ * turned the executor hook on.
+ */
 bool branch_enter_outside(void);
 
-/* Whether the table treaty_at.renaming may have a row. */
+/* False only if the table treaty_at.renaming is empty, so that no rename needs a check. */
 bool branch_may_meet_rename(Snapshot snapshot);
 
-/* The body to register, or "" if the local transaction has changed no row. */
+/*
+ * Seals the local transaction. Returns the JSON body that the client must register, "" if
+ * the transaction has changed no row, or NULL if PL/pgSQL must seal it.
+ */
 const char *branch_seal(const char *xid);
 
-/* Only for the admin. It waits for no branch. */
+/*
+ * Runs a commit's phase two. It returns false instead of waiting for a branch, and for
+ * any current user but capture's admin.
+ */
 bool branch_release(const char *xid);
 
 #pragma GCC visibility pop

@@ -2,11 +2,16 @@
 
 #include <utils/json.h>
 
+/* One error, as the arguments of treaty_at.await_caught_error(). */
 struct caught {
 	char *json;
 	Oid written;
 };
 
+/*
+ * The errors must outlive the subtransactions that they abort, so they have their own
+ * context.
+ */
 static MemoryContext memory;
 static List *errors;
 
@@ -32,7 +37,10 @@ static void remember(const ErrorData *error, Oid written)
 	put_member(&json, "constraint", error->constraint_name);
 	put_member(&json, "detail", error->detail);
 	appendStringInfoChar(&json, '}');
-	/* An error passes each statement that encloses its own. */
+	/*
+	 * An error passes through each statement that encloses its own, so skip a repeat
+	 * of the last one.
+	 */
 	if (!last || strcmp(last->json, json.data) != 0 ||
 	    (written && written != last->written)) {
 		c = palloc(sizeof(*c));
@@ -69,6 +77,10 @@ void caught_await(bool is_failing)
 
 	if (!due || sql_is_running())
 		return;
+	/*
+	 * Detach the list first, so that it is forgotten even if a wait raises a
+	 * conflict.
+	 */
 	errors = NIL;
 	PG_TRY();
 	{

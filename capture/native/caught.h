@@ -2,9 +2,11 @@
 #define CAPTURE_NATIVE_CAUGHT_H
 
 /*
- * Remembers the errors of a function's statements, because a handler may turn one into a result.
- * If the client's statement then succeeds, each waits for the undecided changes that may have
- * caused it; see reads/caught_errors.sql.
+ * Remembers the errors of the statements inside functions, because an EXCEPTION clause
+ * may turn such an error into a result. For example, a function catches a unique
+ * violation and returns "already paid", although the duplicate is undecided. If the
+ * client's statement then succeeds, it first waits for the undecided changes that may
+ * have caused each error; see reads/caught_errors.sql.
  */
 
 #include "capture/native/session.h"
@@ -12,8 +14,9 @@
 #pragma GCC visibility push(hidden)
 
 /*
- * In a PG_CATCH() block: remembers the error if it names a table, or if its statement may have
- * met an untested row of `written`, which is otherwise 0.
+ * Call it in a PG_CATCH() block. It remembers the error in flight if that is a violated
+ * constraint, or if `written` is not 0. `written` is the table of a write that may have
+ * met a row which no scan has tested.
  */
 void caught_note(Oid written);
 

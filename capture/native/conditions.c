@@ -11,9 +11,13 @@
 #include <utils/array.h>
 #include <utils/typcache.h>
 
+/* The longest array of keys that is searched key by key. */
 enum { KEYS_MAX = 1000 };
 
-/* The input functions that read an image's text the same under all settings. */
+/*
+ * True if the type's input function is the server's own, and reads an image's text as the
+ * same value under all settings.
+ */
 static bool is_parseable(Oid type)
 {
 	Oid input, parameter;
@@ -44,7 +48,12 @@ static bool is_parseable(Oid type)
 	}
 }
 
-/* Whether a function may get an image's value. Only a superuser can declare one leakproof. */
+/*
+ * True if a function may get a value from a rival's image, which the statement might
+ * never have seen. A leakproof function raises no error that depends on its arguments.
+ * The four listed ones are not marked so, but they are common in conditions, and they are
+ * the server's own code.
+ */
 static bool is_harmless_function(Oid function)
 {
 	switch (function) {
@@ -60,7 +69,10 @@ static bool is_harmless_function(Oid function)
 	}
 }
 
-/* Also the order of a type's default B-tree, which only a superuser can define. */
+/*
+ * True for an operator whose function is harmless, and for a comparison of a type's
+ * default B-tree family or its negation. Only a superuser can define such a family.
+ */
 static bool is_harmless_operator(Oid operator, const List *arguments)
 {
 	Oid family;
@@ -74,19 +86,31 @@ static bool is_harmless_operator(Oid operator, const List *arguments)
 			  op_in_opfamily(get_negator(operator), family));
 }
 
+/*
+ * True for a function that a test must not call even on constants: it is not the server's
+ * own, or it may give the scan another value.
+ */
 static bool is_foreign_function(Oid function, void *unused)
 {
 	return function >= FirstNormalObjectId ||
 	       func_volatile(function) == PROVOLATILE_VOLATILE;
 }
 
-/* What a walk over one expression has found. */
+/*
+ * What a walk over one clause has found: the columns and executor parameters that it
+ * uses, and whether it calls a function on values alone.
+ */
 struct findings {
 	const struct conditions *c;
 	bool computes_values;
 	Bitmapset *columns, *params;
 };
 
+/*
+ * True if an image cannot supply the Var: a system column, a whole row, a generated
+ * column, or a type that is not parsed. A Var of the join's other side comes from the
+ * partner's row instead.
+ */
 static bool is_unknown_column(const Var *var, struct findings *f)
 {
 	TupleDesc table = RelationGetDescr(f->c->scan->ss_currentRelation);
@@ -101,6 +125,10 @@ static bool is_unknown_column(const Var *var, struct findings *f)
 	return false;
 }
 
+/*
+ * True if the test cannot evaluate the Param. The statement's own parameters, such as $1,
+ * always have their values.
+ */
 static bool is_unknown_param(const Param *param, struct findings *f)
 {
 	if (param->paramkind == PARAM_EXTERN)
@@ -109,7 +137,11 @@ static bool is_unknown_param(const Param *param, struct findings *f)
 	return param->paramkind != PARAM_EXEC || !f->c->takes_params;
 }
 
-/* A node that calls a function. On values alone, any of the server's will do. */
+/*
+ * True if the test must not evaluate a node that calls a function. Without a column below
+ * the node, any built-in function that is not volatile will do. With a column, the
+ * function must be harmless.
+ */
 static bool is_unknown_call(Node *node, struct findings *f)
 {
 	if (!contain_var_clause(node)) {
@@ -131,6 +163,10 @@ static bool is_unknown_call(Node *node, struct findings *f)
 	}
 }
 
+/*
+ * A tree walker: true if any part of the expression cannot be evaluated on an image. A
+ * kind of node that is not listed here counts as such a part.
+ */
 static bool is_untestable(Node *node, void *findings)
 {
 	if (!node)
@@ -169,7 +205,14 @@ static bool is_untestable(Node *node, void *findings)
 
 static List *weaken_all(struct conditions *c, const List *clauses);
 
-/* A clause that passes at least the same rows, or NULL for one that passes all. */
+/*
+ * Returns a clause that is testable, and that passes at least the rows which `clause`
+ * passes. NULL stands for a clause that passes every row.
+ *
+ * A testable clause stays as it is. An AND drops its untestable parts. An OR keeps a
+ * weaker form of each part, and passes every row if any part does. Anything else becomes
+ * NULL; that includes NOT, because a weaker clause below it would pass fewer rows.
+ */
 static Expr *weaken(struct conditions *c, Expr *clause)
 {
 	struct findings f = { .c = c };
@@ -193,6 +236,7 @@ static Expr *weaken(struct conditions *c, Expr *clause)
 		       : NULL;
 }
 
+/* Weakens each clause of a list, and leaves out those that then pass every row. */
 static List *weaken_all(struct conditions *c, const List *clauses)
 {
 	List *kept = NIL;
@@ -225,6 +269,10 @@ static Node *substitute(Node *node, void *substitution)
 	return expression_tree_mutator(node, substitute, substitution);
 }
 
+/*
+ * An index-only scan's clauses refer to the index's columns. Rewrites them to the table's
+ * columns, which an image has.
+ */
 static List *in_table_terms(const Plan *plan, List *clauses)
 {
 	if (!IsA(plan, IndexOnlyScan))
@@ -235,6 +283,10 @@ static List *in_table_terms(const Plan *plan, List *clauses)
 					((IndexOnlyScan *)plan)->indextlist });
 }
 
+/*
+ * The conditions of a scan, including those that its index checks. NIL for a custom scan,
+ * so that every image passes.
+ */
 static List *clauses_of(const Plan *plan)
 {
 	switch (nodeTag(plan)) {
@@ -257,7 +309,10 @@ static List *clauses_of(const Plan *plan)
 	}
 }
 
-/* Equal values of these have the same text. */
+/*
+ * True for an equality under which equal values have the same text. Changes are indexed
+ * by the hash of that text. Numeric is no such type, because 1.0 equals 1.00.
+ */
 static bool is_key_equality(Oid operator, Oid collation)
 {
 	switch (get_opcode(operator)) {
@@ -286,7 +341,10 @@ static bool is_column(Node *node, int at)
 	return IsA(node, Var) && ((Var *)node)->varattno == at + 1;
 }
 
-/* The value, or the array of values, that a test wants in a column, or NULL. */
+/*
+ * If `test` is "column = value" or "column = ANY (array)" for the column `at`, returns
+ * the value's or the array's expression. Otherwise NULL.
+ */
 static Expr *value_for(const Node *test, int at, bool *is_array)
 {
 	const ScalarArrayOpExpr *any = (ScalarArrayOpExpr *)test;
@@ -308,6 +366,10 @@ static Expr *value_for(const Node *test, int at, bool *is_array)
 	return value && !contain_var_clause(value) ? (Expr *)value : NULL;
 }
 
+/*
+ * True if the tests give a value for every column of the primary key; one column may have
+ * an array of values. It then compiles those expressions for conditions_keys().
+ */
 static bool find_key(struct conditions *c, const struct columns *key)
 {
 	Expr *values[RULE_COLUMNS_MAX] = { 0 };
@@ -332,6 +394,10 @@ static bool find_key(struct conditions *c, const struct columns *key)
 	return true;
 }
 
+/*
+ * True if the tests compare one of the table's tagged columns with a single value. It
+ * then compiles that expression for conditions_tag().
+ */
 static bool find_tag(struct conditions *c, const struct rules *r)
 {
 	for (c->tag_slot = 0; c->tag_slot < r->tagged.n; c->tag_slot++) {
@@ -375,7 +441,10 @@ static bool may_read_all(Relation table)
 	return !table->rd_rel->relrowsecurity && has_right(table, ACL_SELECT);
 }
 
-/* As may_read_images(). */
+/*
+ * True if the current user may read every row of the table, directly or through the root
+ * of its partition tree. Keep it equal to treaty_at.may_read_images().
+ */
 static bool may_read_images(Relation table)
 {
 	List *ancestors;
@@ -411,7 +480,10 @@ struct conditions *conditions_new(ScanState *scan, bool takes_params)
 				  .array_key = -1 };
 	c->tests = weaken_all(c, in_table_terms(plan, clauses_of(plan)));
 	c->is_exact = c->tests && !c->is_weakened;
-	/* As may_seek_keys(): an INSERT would also tell that the key exists. */
+	/*
+	 * A wait by key tells that the key exists, as an INSERT of it would. Keep this
+	 * equal to treaty_at.may_seek_keys().
+	 */
 	if (c->tests && (c->may_test || has_right(table, ACL_INSERT)) &&
 	    (rules = rules_dup(table))) {
 		c->has_key = find_key(c, &rules->key);
@@ -508,7 +580,8 @@ struct parsed_image *conditions_parse(const struct conditions *c, Datum image)
 	fields = literal_split(image);
 	for (int at = 0; at < table->natts; at++)
 		n += !TupleDescAttr(table, at)->attisdropped;
-	if (n != list_length(fields)) /* an old snapshot's, from before DDL */
+	/* An old snapshot can show an image from before an ALTER TABLE. */
+	if (n != list_length(fields))
 		return NULL;
 
 	parsed = palloc(sizeof(*parsed));
@@ -530,6 +603,10 @@ struct parsed_image *conditions_parse(const struct conditions *c, Datum image)
 	return parsed;
 }
 
+/*
+ * Makes the image the scan tuple of the test's expression context. The test is compiled
+ * at the first image, because most scans meet none.
+ */
 static void show_image(struct conditions *c, const struct parsed_image *image)
 {
 	TupleDesc table = RelationGetDescr(c->scan->ss_currentRelation);
@@ -564,6 +641,10 @@ bool conditions_join(struct conditions *c, const struct parsed_image *image,
 		     TupleTableSlot *partner)
 {
 	show_image(c, image);
+	/*
+	 * conditions_add_join() has replaced the scan's side, so each remaining Var of
+	 * either side is the partner's.
+	 */
 	c->context->ecxt_innertuple = c->context->ecxt_outertuple = partner;
 	return ExecQualAndReset(c->tie, c->context);
 }

@@ -14,23 +14,38 @@
 #include <parser/parsetree.h>
 #include <tcop/utility.h>
 
-/* Then the statement gets the conflict. */
+/*
+ * How often a statement may start again with a new snapshot. After that it gets the
+ * conflict.
+ */
 enum { REPEATS_MAX = 10 };
 
+/* The hooks of the libraries that were loaded before this one, or NULL. */
 static ExecutorStart_hook_type next_start;
 static ExecutorRun_hook_type next_run;
 static ExecutorFinish_hook_type next_finish;
 static ProcessUtility_hook_type next_utility;
 
-/* How many statements enclose the one that starts now. DECLARE and the like do not count. */
+/*
+ * How many running statements enclose the one that starts now; 0 for the client's own
+ * statement. DECLARE and the others of only_wraps_query() do not count.
+ */
 static int depth;
 
-/* The statement that starts at this depth is a DECLARE's, or -1. */
+/* While a DECLARE runs, the depth at which its cursor's query starts. Otherwise -1. */
 static int declaring_depth = -1;
 
-/* The depth inside the outermost running statement that writes or locks, or 0. */
+/*
+ * The depth inside the outermost running statement that writes or locks rows, or 0 if
+ * there is none. Without an xid, a plain read waits only inside such a statement.
+ */
 static int writing_depth;
 
+/*
+ * Leaves a statement, normally or by an error. At depth 0 the client's own statement is
+ * about to return, which is the last moment to deal with the errors that its functions
+ * have caught.
+ */
 static void return_to(int outer_depth, bool is_failing)
 {
 	depth = outer_depth;
@@ -42,7 +57,10 @@ static void return_to(int outer_depth, bool is_failing)
 	sql_raise_swallowed(is_failing);
 }
 
-/* As reads_wait(), which raises the errors. */
+/*
+ * True if this local transaction's scans must wait. Keep it equal to
+ * treaty_at.reads_wait(), which it calls to raise the error for an invalid setting.
+ */
 static bool reads_wait(void)
 {
 	const char *reads = setting_reads();
@@ -57,12 +75,21 @@ static bool reads_wait(void)
 	return true;
 }
 
-/* A foreign key's check or action, or a search of capture's own. */
+/*
+ * True for a statement that must not wait as the application's do. A foreign key's own
+ * check or action is covered by the locks of the row triggers. Capture's PL/pgSQL
+ * searches for holders, and would wait for the very rows that it looks for; its
+ * statements begin with a mark, or read treaty_at.change. Those two signs count only
+ * below depth 0, so a client's own statement is never exempt by them.
+ */
 static bool is_internal(const QueryDesc *desc, int flags)
 {
 	static const char mark[] = "/* treaty_at */";
 
-	/* The last SELECT of an SQL function has that flag too. */
+	/*
+	 * A foreign key's query skips triggers. So does the last SELECT of an SQL
+	 * function, which is not exempt.
+	 */
 	if (InNoForceRLSOperation() && (flags & EXEC_FLAG_SKIP_TRIGGERS) &&
 	    desc->dest->mydest != DestSQLFunction)
 		return true;
@@ -73,7 +100,10 @@ static bool is_internal(const QueryDesc *desc, int flags)
 			get_relname_relid("change", session_facts()->schema)));
 }
 
-/* A cursor's end has no snapshot for session_facts(). */
+/*
+ * True if a range table entry is neither a system catalog nor one of capture's tables. It
+ * avoids session_facts(), which needs a snapshot, because the end of a cursor has none.
+ */
 static bool is_applications(const PlannedStmt *plan, Index entry)
 {
 	Oid rel = rt_fetch(entry, plan->rtable)->relid;
@@ -82,7 +112,7 @@ static bool is_applications(const PlannedStmt *plan, Index entry)
 	       get_rel_namespace(rel) != get_namespace_oid("treaty_at", true);
 }
 
-/* Whether it writes or locks rows of the application's tables. */
+/* True if the plan writes or locks rows of the application's tables. */
 static bool writes_or_locks(const PlannedStmt *plan)
 {
 	for (int i = 0; i < list_length(plan->resultRelations); i++)
@@ -99,6 +129,10 @@ static bool writes_or_locks(const PlannedStmt *plan)
 	return false;
 }
 
+/*
+ * True if the session has set treaty.bypass, with which a write without an xid does not
+ * wait.
+ */
 static bool bypasses(void)
 {
 	bool is_on = false;
@@ -107,9 +141,11 @@ static bool bypasses(void)
 }
 
 /*
- * Whether the hook must watch a statement. Without an xid that is a write or a locking read, with
- * the reads of its triggers and functions. The first one does enter_outside() for a session whose
- * client has not.
+ * True if the hook must watch the statement. With an xid, or behind a participant's
+ * barrier, that is every statement of the application in a hooked transaction. Otherwise
+ * it is a write or a locking read, together with the reads of its triggers and functions.
+ * The first such statement also does the work of treaty_at.enter_outside(), if the client
+ * has not called that.
  */
 static bool must_watch(const QueryDesc *desc, int flags)
 {
@@ -125,6 +161,10 @@ static bool must_watch(const QueryDesc *desc, int flags)
 	return session_is_hooked();
 }
 
+/*
+ * True if the node scans a table that can have undecided rows: a permanent or unlogged
+ * plain table of the application.
+ */
 static bool scans_table(const PlanState *node)
 {
 	Relation table;
@@ -149,6 +189,10 @@ static bool scans_table(const PlanState *node)
 	       RelationGetNamespace(table) != session_facts()->schema;
 }
 
+/*
+ * True if the plan calls a function that is not built in. The planner lists only such
+ * functions in invalItems.
+ */
 static bool calls_own_function(const PlannedStmt *plan)
 {
 	for (int i = 0; i < list_length(plan->invalItems); i++)
@@ -158,12 +202,13 @@ static bool calls_own_function(const PlannedStmt *plan)
 	return false;
 }
 
+/* The state of watch_node()'s walk over one plan. */
 struct walk {
 	QueryDesc *desc;
 	struct query *q; /* made at the first node that needs it */
 	bool waits, decides_at_once;
-	JoinState *join;
-	Bitmapset *seen; /* several nodes can share a subplan */
+	JoinState *join; /* the join directly above the current node, or NULL */
+	Bitmapset *seen; /* node ids; several nodes can share a subplan */
 };
 
 static struct query *query_of(struct walk *w)
@@ -177,6 +222,15 @@ static struct query *query_of(struct walk *w)
 	return w->q;
 }
 
+/*
+ * Walks the plan's tree of states. It hands each scan of an application's table to
+ * reads.c, and each LockRows node to locks.c.
+ *
+ * reads.c also needs the hash join or nested loop directly above a scan, where only a
+ * Hash or Material node may lie in between. So the two children are visited first, with
+ * w->join set. planstate_tree_walker() then visits the subplans and the members of an
+ * Append without a join, and skips the children as already seen.
+ */
 static bool watch_node(PlanState *node, void *walk)
 {
 	struct walk *w = walk;
@@ -206,11 +260,19 @@ static bool watch_node(PlanState *node, void *walk)
 	return false;
 }
 
-/* True if it must start again with a new snapshot. It has had so many `repeats`. */
+/*
+ * Watches a statement that the executor has initialized, and makes the waits that are
+ * possible before it runs. `repeats` is how often it has started again so far. Returns
+ * true if it must start again with a new snapshot, which is allowed only here, while
+ * nothing has run.
+ */
 static bool watch_statement(QueryDesc *desc, bool waits, int repeats)
 {
 	const List *subplans = desc->estate->es_subplanstates;
-	/* A worker has no hook, and a cursor's rows may be read after the seal. */
+	/*
+	 * A parallel worker has no hook, and a cursor's rows may be read after the seal.
+	 * So these two kinds of statement wait for all their scans at the start.
+	 */
 	struct walk w = { .desc = desc,
 			  .waits = waits,
 			  .decides_at_once =
@@ -223,10 +285,13 @@ static bool watch_statement(QueryDesc *desc, bool waits, int repeats)
 	if (!w.q)
 		return false;
 	w.q->is_repeated = repeats > 0;
-	/* ExecutorFinish() would run a write in a CTE. */
+	/* A repeat first calls ExecutorFinish(), which would run a write in a CTE. */
 	w.q->may_repeat = depth == 0 && repeats < REPEATS_MAX &&
 			  !desc->plannedstmt->hasModifyingCTE;
-	/* An outside write may have values from a read that has not waited. */
+	/*
+	 * A write without an xid may have its values from a plain read of the undone row,
+	 * which has not waited. So it must fail, and not run again.
+	 */
 	if (desc->operation != CMD_SELECT && setting_only_writes_wait())
 		w.q->may_repeat = false;
 	reads_start(w.q);
@@ -234,6 +299,10 @@ static bool watch_statement(QueryDesc *desc, bool waits, int repeats)
 	return w.q->must_repeat;
 }
 
+/*
+ * Puts C in front of the triggers of the statement's own write, and of each write in a
+ * CTE.
+ */
 static void attach_triggers(const QueryDesc *desc)
 {
 	const List *in_ctes = desc->estate->es_auxmodifytables;
@@ -244,7 +313,10 @@ static void attach_triggers(const QueryDesc *desc)
 		triggers_attach(list_nth(in_ctes, i));
 }
 
-/* As watch_statement(). */
+/*
+ * Initializes the executor for one try of a statement, attaches the triggers, and watches
+ * the plan. Returns true if the statement must start again with a new snapshot.
+ */
 static bool start(QueryDesc *desc, int flags, int repeats)
 {
 	const PlannedStmt *plan = desc->plannedstmt;
@@ -256,9 +328,16 @@ static bool start(QueryDesc *desc, int flags, int repeats)
 	MemoryContext previous;
 	bool must_repeat;
 
+	/*
+	 * In a function, an earlier expression may have taken an advisory lock that
+	 * guards this statement.
+	 */
 	if (is_watched && depth > 0)
 		advisory_keep(desc->snapshot);
-	/* A function may read tables, and nothing can wait in parallel mode. */
+	/*
+	 * A function may read tables, and nothing can wait in parallel mode. So run such
+	 * a plan without workers. The plan may be cached, so change a copy.
+	 */
 	if (waits && plan->parallelModeNeeded && calls_own_function(plan)) {
 		desc->plannedstmt =
 			memcpy(palloc(sizeof(*plan)), plan, sizeof(*plan));
@@ -271,13 +350,18 @@ static bool start(QueryDesc *desc, int flags, int repeats)
 	attach_triggers(desc);
 	must_repeat = is_watched && watch_statement(desc, waits, repeats);
 	MemoryContextSwitchTo(previous);
-	return_to(
-		depth,
-		false); /* the pruning of partitions may have called a function */
+	/* The pruning of partitions may have called a function that has caught an error. */
+	return_to(depth, false);
 	return must_repeat;
 }
 
-/* Only READ COMMITTED repeats, because every wait under an old snapshot is a conflict. */
+/*
+ * The ExecutorStart hook. A wait can show that the statement's snapshot is useless, for
+ * example because it has only the first of a holder's two branches. If the statement may
+ * repeat, its executor is then ended before it has yielded a row, and started again with
+ * a new snapshot. Only READ COMMITTED repeats, because every wait under an old snapshot
+ * ends in a conflict.
+ */
 static void on_start(QueryDesc *desc, int flags)
 {
 	bool must_repeat = start(desc, flags, 0);
@@ -293,7 +377,11 @@ static void on_start(QueryDesc *desc, int flags)
 	}
 }
 
-/* Stable functions and parallel workers read under the active snapshot. True if it has pushed one. */
+/*
+ * Makes a repeated statement's new snapshot the active one. The caller of the executor
+ * has pushed the first snapshot, under which stable functions and parallel workers would
+ * otherwise read. Returns true if it has pushed one.
+ */
 static bool push_repeated_snapshot(const QueryDesc *desc)
 {
 	const struct query *q = query_find(desc->estate);
@@ -304,13 +392,20 @@ static bool push_repeated_snapshot(const QueryDesc *desc)
 	return true;
 }
 
+/*
+ * True for a write that has met a concurrently updated row, and has rechecked its newer
+ * version (EvalPlanQual).
+ */
 static bool has_rechecked(const PlanState *node)
 {
 	return IsA(node, ModifyTableState) &&
 	       ((ModifyTableState *)node)->mt_epqstate.recheckplanstate;
 }
 
-/* The table of a write that may have met a row which no scan has tested, or 0. */
+/*
+ * The table of a write that may have met a row which no scan has tested: by a recheck, or
+ * by ON CONFLICT DO UPDATE. InvalidOid for any other node.
+ */
 static Oid untested_table(const PlanState *node)
 {
 	const ModifyTableState *write = (ModifyTableState *)node;
@@ -323,7 +418,10 @@ static Oid untested_table(const PlanState *node)
 	return RelationGetRelid(write->rootResultRelInfo->ri_RelationDesc);
 }
 
-/* In the PG_CATCH() block of a statement's run. A function around it may catch the error. */
+/*
+ * Call it in the PG_CATCH() block of a statement's run. If the statement is inside a
+ * function, that function may catch the error, so caught.c remembers it.
+ */
 static void fail_run(const QueryDesc *desc)
 {
 	const List *in_ctes = desc->estate->es_auxmodifytables;
@@ -336,6 +434,11 @@ static void fail_run(const QueryDesc *desc)
 	return_to(depth - 1, true);
 }
 
+/*
+ * Makes the waits that are possible only after the run: for the locked rows that locks.c
+ * could not settle one by one, and for the changes that have committed since the
+ * snapshot.
+ */
 static void check_after_run(const QueryDesc *desc)
 {
 	struct query *q = query_find(desc->estate);
@@ -353,6 +456,7 @@ static void check_after_run(const QueryDesc *desc)
 	MemoryContextSwitchTo(previous);
 }
 
+/* Enters a running statement. return_to() leaves it. */
 static void descend_into(const QueryDesc *desc)
 {
 	depth++;
@@ -361,6 +465,10 @@ static void descend_into(const QueryDesc *desc)
 		writing_depth = depth;
 }
 
+/*
+ * The ExecutorRun hook. The checks come before it returns, so that a conflict fails the
+ * statement. A cursor gets here once for each fetch.
+ */
 static void on_run(QueryDesc *desc, RUN_PARAMETERS)
 {
 	bool has_pushed = push_repeated_snapshot(desc);
@@ -384,7 +492,10 @@ static void on_run(QueryDesc *desc, RUN_PARAMETERS)
 	return_to(depth - 1, false);
 }
 
-/* The triggers fire here, and a write in a CTE completes. */
+/*
+ * The ExecutorFinish hook. The AFTER triggers fire here, and a write in a CTE runs to its
+ * end, so both count as inside the statement.
+ */
 static void on_finish(QueryDesc *desc)
 {
 	bool has_pushed = push_repeated_snapshot(desc);
@@ -409,7 +520,10 @@ static void on_finish(QueryDesc *desc)
 	return_to(depth - 1, false);
 }
 
-/* COPY of a table has no plan, and reads under the active snapshot. */
+/*
+ * COPY TO of a table has no plan, and reads every row under the active snapshot. So it
+ * waits for every holder of the table.
+ */
 static void await_copied_table(const CopyStmt *copy)
 {
 	Oid rel;
@@ -422,7 +536,10 @@ static void await_copied_table(const CopyStmt *copy)
 		reads_await_table(rel);
 }
 
-/* Whether the statement's query is the client's own. */
+/*
+ * True for a utility statement that only passes a query to the executor. That query
+ * counts as the client's own, at the same depth.
+ */
 static bool only_wraps_query(const Node *statement)
 {
 	switch (nodeTag(statement)) {
@@ -438,6 +555,10 @@ static bool only_wraps_query(const Node *statement)
 	}
 }
 
+/*
+ * The ProcessUtility hook. It counts the depth through CALL, DO and the like, so that
+ * their statements count as a function's, and it makes COPY of a table wait.
+ */
 static void on_utility(PlannedStmt *plan, const char *source, bool is_read_only,
 		       ProcessUtilityContext context, ParamListInfo params,
 		       QueryEnvironment *environment, DestReceiver *receiver,
@@ -466,8 +587,9 @@ static void on_utility(PlannedStmt *plan, const char *source, bool is_read_only,
 	PG_CATCH();
 	{
 		declaring_depth = outer_declaring;
+		/* A function may catch a deferred constraint's error, as of SET CONSTRAINTS. */
 		if (outer_depth > 0 && session_is_hooked())
-			caught_note(InvalidOid); /* of a deferred constraint */
+			caught_note(InvalidOid);
 		return_to(outer_depth, true);
 		PG_RE_THROW();
 	}

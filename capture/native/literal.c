@@ -3,7 +3,10 @@
 #include <ctype.h>
 #include <pgtime.h>
 
-/* As in record_out(). */
+/*
+ * True if record_out() would quote the field. It quotes an empty text to tell it from
+ * NULL.
+ */
 static bool needs_quotes(const char *field)
 {
 	for (const char *c = field; *c; c++)
@@ -43,6 +46,12 @@ text *literal_join(char *const *fields, int n_fields)
 	return (text *)out.data;
 }
 
+/*
+ * Reads what record_out() and literal_join() write, and not every input of record_in():
+ * inside quotes, a quote or a backslash is doubled. It unquotes each field in place, in a
+ * copy of the text, which works because `out` never passes `in`. A field without any
+ * character, not even quotes, is NULL.
+ */
 List *literal_split(Datum literal)
 {
 	char *in = TextDatumGetCString(literal);
@@ -75,6 +84,10 @@ List *literal_split(Datum literal)
 	return in[1] ? NIL : fields;
 }
 
+/*
+ * True if dates and times already print as in an image. Keep it equal to the condition in
+ * treaty_at.settings_fit_sql().
+ */
 static bool has_usual_times(void)
 {
 	const char *zone = pg_get_timezone_name(session_timezone);
@@ -87,6 +100,10 @@ static bool has_usual_times(void)
 int literal_fix_settings(const struct rules *rules)
 {
 	enum { FOR_TIMES = 2 };
+	/*
+	 * Must equal the SET clauses of treaty_at.image(). The first FOR_TIMES settings
+	 * are enough for dates and times.
+	 */
 	static const char *const settings[][2] = {
 		{ "DateStyle", "ISO, YMD" },
 		{ "TimeZone", "UTC" },
@@ -123,6 +140,7 @@ Datum literal_of_row(const TupleTableSlot *row, const struct columns *columns)
 	char **fields = palloc0(n * sizeof(char *));
 	int n_fields = 0;
 
+	require_deformed(row);
 	for (int i = 0; i < n; i++) {
 		int at = columns ? columns->at[i] : i;
 		Form_pg_attribute a =

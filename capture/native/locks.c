@@ -3,31 +3,42 @@
 #include "capture/native/literal.h"
 #include "capture/native/store.h"
 
-/* One table of a locking clause. */
+/* One captured table of a locking clause. */
 struct locked_table {
 	const ExecRowMark *mark;
-	const ExecAuxRowMark *columns; /* of the node's source */
-	struct rules *rules;           /* or NULL */
-	bool may_keep; /* false if keep_found() must look at the role's rights */
-	TupleTableSlot *row;
+	/* Where the rows of the node's source have this table's ctid and oid. */
+	const ExecAuxRowMark *columns;
+	struct rules *rules; /* NULL if only PL/pgSQL can compute its locks */
+	/* The role plainly has the right to keep a lock. Otherwise keep_found() decides. */
+	bool may_keep;
+	TupleTableSlot *row; /* for read_lock() */
 };
 
+/* One watched LockRows node. */
 struct locker {
 	struct query *q;
 	LockRowsState *node;
-	List *tables;
-	bool keeps, has_key_share;
-	bool only_skips; /* in all its tables, so a row that it has dropped needs no wait */
-	bool must_await; /* a row's lock was unknown */
+	List *tables; /* struct locked_table */
+	bool keeps;   /* its row locks must last until the decision */
+	bool has_key_share;
+	/* All its tables have SKIP LOCKED, so a row that it has dropped needs no wait. */
+	bool only_skips;
+	/* It may have locked a row whose holder was not looked up; see locks_finish_run(). */
+	bool must_await;
 	MemoryContext per_row;
 };
 
-/* Who has a row's lock. */
+/* The holders of one global lock. */
 struct holders {
 	bool has_rival, has_exclusive_rival;
 	bool is_own, is_own_exclusively; /* by this local transaction */
 };
 
+/*
+ * Looks a global lock up in treaty_at.change. A row with a `place` holds it exclusively:
+ * that is a written row, or one that was kept by FOR UPDATE or FOR NO KEY UPDATE. If the
+ * index cannot be searched, it reports a rival, so that PL/pgSQL looks.
+ */
 static struct holders find_holders(const char *me, int64 lock,
 				   Snapshot snapshot)
 {
@@ -51,7 +62,11 @@ static struct holders find_holders(const char *me, int64 lock,
 	return found;
 }
 
-/* As keep_lock(), where nobody else has the lock. False if it has stored nothing. */
+/*
+ * Stores a kept lock that no rival has, from the columns that keep_lock() has filled in.
+ * Keep it equal to treaty_at.store_kept_lock(). Returns false, with nothing stored, if
+ * PL/pgSQL must do it.
+ */
 static bool store_kept_lock(const char *me, Datum *v, bool *nulls)
 {
 	Relation changes;
@@ -83,6 +98,12 @@ static bool is_exclusive_mark(const ExecRowMark *mark)
 	       mark->markType == ROW_MARK_NOKEYEXCLUSIVE;
 }
 
+/*
+ * Keeps a global lock for the row in t->row until the decision, unless this local
+ * transaction already has it at least as strongly. If a rival has the lock,
+ * treaty_at.keep_lock() decides whether the two conflict, and waits. The session has the
+ * server's lock on the row, so no conflicting holder can come later.
+ */
 static void keep_lock(const struct locker *l, const struct locked_table *t,
 		      int64 lock, bool is_exclusive, struct holders holders)
 {
@@ -110,6 +131,7 @@ static void keep_lock(const struct locker *l, const struct locked_table *t,
 				 { TIDOID, v[CHANGE_PLACE], !is_exclusive } });
 }
 
+/* Lets PL/pgSQL compute and keep the locks of the row that the node has just locked. */
 static void keep_lock_by_sql(const struct locker *l,
 			     const struct locked_table *t)
 {
@@ -122,7 +144,10 @@ static void keep_lock_by_sql(const struct locker *l,
 			 { BOOLOID, BoolGetDatum(is_key_share), false } });
 }
 
-/* FOR UPDATE keeps new children out, by the `new parent` locks that an INSERT of the row holds. */
+/*
+ * FOR UPDATE must also keep new children of the row out. So it keeps the `new parent`
+ * locks that an INSERT of the row would hold, as shared locks.
+ */
 static void keep_parent_locks(const struct locker *l,
 			      const struct locked_table *t)
 {
@@ -140,6 +165,10 @@ static void keep_parent_locks(const struct locker *l,
 	}
 }
 
+/*
+ * Lets PL/pgSQL find the undecided rows that this local transaction has locked, and wait
+ * for their holders.
+ */
 static void await_holders(const struct locker *l)
 {
 	sql_call("await_locked_holders", l->q->estate->es_snapshot, 1,
@@ -147,7 +176,11 @@ static void await_holders(const struct locker *l)
 			 BOOLOID, BoolGetDatum(l->has_key_share), false });
 }
 
-/* Reads the row into t->row. False if only PL/pgSQL can compute its lock. */
+/*
+ * Reads the row version at `place` into t->row, and computes its global lock. The
+ * executor has just used that version, so it needs no visibility check. False if only
+ * PL/pgSQL can compute the lock.
+ */
 static bool read_lock(const struct locked_table *t, ItemPointerData place,
 		      int64 *lock)
 {
@@ -159,7 +192,12 @@ static bool read_lock(const struct locked_table *t, ItemPointerData place,
 	return lock_compute(&t->rules->row_lock, t->row, lock);
 }
 
-/* Returns whether a rival has the row's lock. */
+/*
+ * Deals with the row of one table that the node has just locked: it looks up the holders
+ * of the row's global lock, and keeps that lock if the transaction wants it. Returns true
+ * if a rival has the lock, so that the caller must wait. The server's lock has waited for
+ * any writer's local commit, so SnapshotSelf shows that writer's change.
+ */
 static bool settle_row(struct locker *l, const struct locked_table *t)
 {
 	Relation table = t->mark->relation;
@@ -167,7 +205,10 @@ static bool settle_row(struct locker *l, const struct locked_table *t)
 	int64 lock;
 
 	if (!read_lock(t, t->mark->curCtid, &lock)) {
-		/* That call sets rd_pkindex. */
+		/*
+		 * Only a row with a primary key can be kept. RelationGetIndexList() sets
+		 * rd_pkindex.
+		 */
 		if (l->keeps && RelationGetIndexList(table) &&
 		    table->rd_pkindex)
 			keep_lock_by_sql(l, t);
@@ -191,7 +232,10 @@ static bool settle_row(struct locker *l, const struct locked_table *t)
 	return holders.has_rival;
 }
 
-/* An old snapshot can show an undone version, and hide a holder. So it waits instead. */
+/*
+ * True if SKIP LOCKED can skip this table's undecided rows. An old snapshot can show an
+ * undone version, and hide a holder, so under one the statement waits instead.
+ */
 static bool skips(const ExecRowMark *mark, const struct rules *rules)
 {
 	return mark->waitPolicy == LockWaitSkip &&
@@ -209,7 +253,10 @@ bool locks_skip_in_scan(const ScanState *scan)
 	       skips(mark, rules_dup(mark->relation));
 }
 
-/* The table's row in a row of the node's source. NULL if that is from another partition. */
+/*
+ * The ctid of this table's row in a row of the node's source. NULL if that row is from
+ * another partition, or if an outer join has left it out.
+ */
 static ItemPointer place_in(const struct locked_table *t, TupleTableSlot *row)
 {
 	bool is_null;
@@ -225,7 +272,11 @@ static ItemPointer place_in(const struct locked_table *t, TupleTableSlot *row)
 	return is_null ? NULL : (ItemPointer)DatumGetPointer(value);
 }
 
-/* Whether a rival's lock conflicts with the clause. Without a `row`, in what the node has just locked. */
+/*
+ * True if a rival's global lock conflicts with the locking clause, so that SKIP LOCKED
+ * must drop the row. `row` is a row of the node's source, which the server has not locked
+ * yet. With NULL, it tests the rows that the node has just locked.
+ */
 static bool is_held(struct locker *l, TupleTableSlot *row)
 {
 	MemoryContext previous = MemoryContextSwitchTo(l->per_row);
@@ -253,18 +304,28 @@ static bool is_held(struct locker *l, TupleTableSlot *row)
 	return has_conflict;
 }
 
-/* So the row is not locked, which would block its holder. */
+/*
+ * Drops an undecided row before the server locks it, because that lock would block the
+ * holder's rollback.
+ */
 static bool is_held_before_lock(void *locker, TupleTableSlot *row)
 {
 	return is_held(locker, row);
 }
 
-/* A rival can commit locally between that test and the lock. */
+/*
+ * Tests the row again once it is locked, because a rival can commit locally between
+ * is_held_before_lock() and the lock.
+ */
 static bool is_held_after_lock(void *locker, TupleTableSlot *unused)
 {
 	return is_held(locker, NULL);
 }
 
+/*
+ * Runs after the node has locked a row in each of its tables, and before the statement
+ * gets that row.
+ */
 static void after_locked_row(void *locker, TupleTableSlot *row)
 {
 	struct locker *l = locker;
@@ -283,12 +344,19 @@ static void after_locked_row(void *locker, TupleTableSlot *row)
 	MemoryContextReset(l->per_row);
 }
 
-/* The node forgets its recheck as soon as its source has no more rows. */
+/*
+ * Notes whether the node has followed a row to a newer version (EvalPlanQual). It runs
+ * after each row of the node's source, because the node forgets its recheck as soon as
+ * that source has ended.
+ */
 static void note_recheck(void *locker, TupleTableSlot *unused)
 {
 	struct locker *l = locker;
 
-	/* The server also locks a newer version that then fails the conditions. */
+	/*
+	 * The server also locks a newer version that then fails the conditions, and
+	 * after_locked_row() never sees that row.
+	 */
 	if (l->node->lr_epqstate.recheckplanstate) {
 		l->q->has_rechecked = true;
 		l->must_await |= !l->only_skips;
@@ -300,6 +368,10 @@ static bool has_right(Oid rel, Oid role, AclMode right)
 	return pg_class_aclcheck(rel, role, right) == ACLCHECK_OK;
 }
 
+/*
+ * True if row locks must last until the decision: the client has promised to register
+ * them (treaty.keeps), and the application has not turned treaty.keep_locks off.
+ */
 static bool keeps_locks(void)
 {
 	const char *wanted = setting_value("treaty.keep_locks");

@@ -2,20 +2,30 @@
 #define CAPTURE_NATIVE_LOCKS_H
 
 /*
- * Does the work of wait_for_locked_rows() for each row that a statement locks, before the
- * statement yields it. The executor names the row, so nothing is searched.
+ * Makes a locking read wait for the holders of its rows, and keeps those rows locked
+ * until the decision. It does the work of treaty_at.wait_for_locked_rows() for each row,
+ * before the statement yields that row. PL/pgSQL must search for the locked rows
+ * afterwards; here the executor names them. Sections 4 and 15 of capture/README.md have
+ * the rules.
  */
 
 #include "capture/native/query.h"
 
 #pragma GCC visibility push(hidden)
 
+/* Watches a LockRows node, which serves FOR UPDATE and its siblings. */
 void locks_add_node(struct query *q, LockRowsState *node);
 
-/* After a run, for the locked rows that it could not settle one by one. */
+/*
+ * Call it after the run. It waits for the holders of the locked rows that could not be
+ * settled one by one.
+ */
 void locks_finish_run(struct query *q);
 
-/* Whether SKIP LOCKED drops the scan's undecided rows, so that it need not wait for them. */
+/*
+ * True if SKIP LOCKED will drop the scan's undecided rows, so that reads.c need not wait
+ * for them.
+ */
 bool locks_skip_in_scan(const ScanState *scan);
 
 #pragma GCC visibility pop

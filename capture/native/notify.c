@@ -15,6 +15,10 @@ static void check_notify(void)
 			 0, NULL);
 }
 
+/*
+ * The object access hook. The server calls it when it prepares an expression that calls a
+ * function, so the check precedes pg_notify() itself.
+ */
 static void on_access(ObjectAccessType access, Oid catalog, Oid object,
 		      int part, void *argument)
 {

@@ -2,8 +2,9 @@
 #define CAPTURE_NATIVE_NOTIFY_H
 
 /*
- * Has ddl/undeclared.sql check each NOTIFY and pg_notify() of a hooked global transaction, whose
- * client sends no probe.
+ * Checks each NOTIFY and pg_notify() in a hooked global transaction. A notification goes
+ * out at the local commit, and a rollback cannot recall it, so ddl/undeclared.sql refuses
+ * one that was not declared safe. Without the extension, the client's probe finds it.
  */
 
 #include "capture/native/session.h"

@@ -9,7 +9,10 @@
 #include <nodes/nodeFuncs.h>
 #include <optimizer/optimizer.h>
 
-/* Turns each parameter that has a value into a constant. */
+/*
+ * A tree mutator that replaces each of the statement's parameters, such as $1, with its
+ * value as a constant. A parameter whose value is not at hand stays as it is.
+ */
 static Node *bind_values(Node *node, void *values)
 {
 	const Param *param = (Param *)node;
@@ -35,7 +38,10 @@ static Node *bind_values(Node *node, void *values)
 				 value->isnull, is_by_value);
 }
 
-/* As in a plan for these values, casts and arrays of constants become constants. */
+/*
+ * Binds the parameters in a list of clauses. It then folds casts and arrays of constants
+ * into constants, as the planner would for these values.
+ */
 static void bind_clauses(List **clauses, ParamListInfo values)
 {
 	Node *bound = bind_values((Node *)*clauses, values);
@@ -43,13 +49,17 @@ static void bind_clauses(List **clauses, ParamListInfo values)
 	if (equal(bound, *clauses))
 		return;
 	*clauses = (List *)eval_const_expressions(NULL, bound);
-	fix_opfuncids(
-		(Node *)*clauses); /* a negated operator has no function yet */
+	/* Folding can negate an operator, and leaves the new one without its function. */
+	fix_opfuncids((Node *)*clauses);
 }
 
 static void bind_plans(const List *plans, ParamListInfo values);
 
-/* The probe would take a comparison with a parameter for true. */
+/*
+ * Binds the parameters in the conditions of a plan's scans and joins. A generic plan
+ * shows $1 instead of a value, and the probe takes a comparison with a parameter for
+ * true. So a node that this function misses only makes the probe wider.
+ */
 static void bind_plan(Plan *plan, ParamListInfo values)
 {
 	if (!plan)
@@ -93,7 +103,10 @@ static void bind_plans(const List *plans, ParamListInfo values)
 		bind_plan(list_nth(plans, i), values);
 }
 
-/* The running plan, as EXPLAIN (VERBOSE, FORMAT JSON) prints it. */
+/*
+ * The running plan, as EXPLAIN (VERBOSE, FORMAT JSON) prints it, which is the probe's
+ * input. It explains a copy, with the parameters' values bound, and does not plan again.
+ */
 static text *explain(const struct query *q)
 {
 	PlannedStmt *plan = copyObject(q->desc->plannedstmt);
@@ -121,6 +134,10 @@ static text *explain(const struct query *q)
 	return cstring_to_text_with_len(out->str->data, out->str->len);
 }
 
+/*
+ * The arguments of treaty_at.decide_for_hook(), whose comment explains them. A `plan`,
+ * `rel` or `holder` of 0 is passed as NULL.
+ */
 struct wait {
 	Snapshot snapshot;
 	TimestampTz started;

@@ -2,15 +2,23 @@
 
 enum { CALLBACKS_MAX = 2 };
 
+/* A node's own function for its next row, and the callbacks around that. */
 struct watched_node {
 	ExecProcNodeMtd run;
 	int n_callbacks;
 	struct node_callbacks callbacks[CALLBACKS_MAX];
 };
 
-/* The innermost statement and the newest cursor come first. */
+/*
+ * The watched statements that have not ended, the newest first. Cursors can end in any
+ * order.
+ */
 static struct query *queries;
 
+/*
+ * Unlinks a query when its memory context goes. Unlike ExecutorEnd(), that also happens
+ * after an error.
+ */
 static void forget_query(void *q)
 {
 	struct query **link = &queries;
@@ -57,6 +65,10 @@ static bool is_dropped(const struct watched_node *w, TupleTableSlot *row)
 	return false;
 }
 
+/*
+ * Takes the place of a watched node's ExecProcNode function. A PlanState has no member
+ * for an extension, so the callbacks are found by the statement and the node's id.
+ */
 static TupleTableSlot *run_watched(PlanState *node)
 {
 	const struct watched_node *w =

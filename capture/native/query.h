@@ -2,8 +2,9 @@
 #define CAPTURE_NATIVE_QUERY_H
 
 /*
- * A statement that the hook watches, and callbacks around its plan's nodes. All of it lives
- * in the executor's memory, and ends with that.
+ * A statement that the executor hook watches, and callbacks around the nodes of its plan.
+ * reads.c and locks.c use those to act before a scan yields a row, or after a row is
+ * locked. All of it lives in the executor's memory context, and ends with the statement.
  */
 
 #include "capture/native/session.h"
@@ -13,19 +14,27 @@
 struct query {
 	QueryDesc *desc;
 	EState *estate;
-	const char *me;      /* whose changes it does not wait for */
-	Oid user;            /* who has started it */
+	const char *me;      /* the xid for whose changes it does not wait */
+	Oid user;            /* the role that has started it */
 	TimestampTz started; /* no later than its snapshot */
-	bool may_repeat;     /* it is the client's own, and has not run yet */
-	bool must_repeat; /* its snapshot has a half-done or an undone change */
-	bool is_repeated; /* so it has a newer snapshot than its caller */
-	bool shares_snapshot; /* perhaps, with its caller or with a function that it calls */
-	bool decides_at_once; /* nothing may wait once it runs */
-	bool is_decided;      /* the probe has covered all scans */
-	bool has_rechecked;   /* it has followed a row to a newer version */
-	bool skips_in_scan; /* so `scans` lacks one; see locks_skip_in_scan() */
-	List *scans;        /* of reads.c */
-	List *lockers;      /* of locks.c */
+	/* It is the client's own statement and has not run yet, so it can start again. */
+	bool may_repeat;
+	/* Its snapshot shows an undone change, or lies between two branches of a holder. */
+	bool must_repeat;
+	/* It has started again, and so has a newer snapshot than the active one. */
+	bool is_repeated;
+	/* Its caller, or a stable function that it calls, may read under the same snapshot. */
+	bool shares_snapshot;
+	/* It is a cursor or a parallel plan, so every wait must come before it runs. */
+	bool decides_at_once;
+	/* The probe has covered all its scans, so they need no further test. */
+	bool is_decided;
+	/* It has followed a row to a version that is newer than its snapshot (EvalPlanQual). */
+	bool has_rechecked;
+	/* `scans` lacks a scan with SKIP LOCKED; see locks_skip_in_scan(). */
+	bool skips_in_scan;
+	List *scans;   /* struct scan_watch, of reads.c */
+	List *lockers; /* struct locker, of locks.c */
 
 	/* Private. */
 	struct query *next;
@@ -34,22 +43,31 @@ struct query {
 	MemoryContextCallback end;
 };
 
-/* Each callback may be NULL. `row` is NULL when the node has no more. */
+/*
+ * What runs around each request for a node's next row. Each callback may be NULL.
+ * after_row() gets NULL when the node has no more rows.
+ */
 struct node_callbacks {
 	void (*before_row)(void *argument);
 	void (*after_row)(void *argument, TupleTableSlot *row);
 	void *argument;
-	/* Before after_row(). After true, the node goes on to its next row. */
+	/* Runs before after_row(). If it returns true, the node goes on to its next row. */
 	bool (*drops_row)(void *argument, TupleTableSlot *row);
 };
 
-/* After standard_ExecutorStart(). */
+/*
+ * Begins to watch a statement. Call it after ExecutorStart() has made the statement's
+ * EState.
+ */
 struct query *query_new(QueryDesc *desc);
 
 /* NULL if the statement is not watched. */
 struct query *query_find(const EState *estate);
 
-/* A node takes up to two sets of callbacks. */
+/*
+ * Adds callbacks to a node before it runs. A node takes up to two sets, which run in the
+ * order of these calls.
+ */
 void query_watch_node(struct query *q, PlanState *node,
 		      struct node_callbacks callbacks);
 

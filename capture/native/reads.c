@@ -6,7 +6,10 @@
 
 #include <utils/datum.h>
 
-/* Beyond any of these, the probe decides. */
+/*
+ * Limits on the work for one scan. Beyond any of them, the probe decides, so they affect
+ * only the speed.
+ */
 enum {
 	HOLDERS_MAX = 64,
 	KEPT_IMAGES_MAX = 2000,
@@ -14,21 +17,29 @@ enum {
 	COMPARISONS_MAX = 200000,
 };
 
-/* After so many searches by key, it pays to ask whether the table has any change. */
+/*
+ * After so many searches by key or tag for one scan, it pays to ask once whether the
+ * table has any rival at all.
+ */
 enum { KEY_SEARCHES_BEFORE_TABLE = 32 };
 
-/* The value of a parameter at the last test. One of an InitPlan may have had none yet. */
+/*
+ * The value of an executor parameter at a scan's last test. `was_pending` means that its
+ * InitPlan had not run yet.
+ */
 struct tested_param {
 	bool was_pending, is_null;
 	Datum value;
 };
 
+/* One watched scan of a statement. */
 struct scan_watch {
 	struct query *q;
 	ScanState *scan;
-	JoinState *join;
+	JoinState *join; /* directly above the scan, or NULL */
 	Oid rel;
 	struct conditions *conditions;
+	/* The conditions without executor parameters, for reads_check_newer(). */
 	struct conditions *for_newer;
 	MemoryContext per_test, per_image;
 	bool is_done; /* no further test can find anything */
@@ -37,17 +48,22 @@ struct scan_watch {
 
 	/* Parsed images, for a scan that is tested again, or against a join's other side. */
 	List *images;
+	/* The first is set by leave_to_join(), and the second when the other side has ended. */
 	bool keeps_only_fitting, has_partner_ended;
 	size_t kept_bytes;
 	int64 n_comparisons;
 };
 
+/* A rival that a test must wait for, with the lock of one of its fitting changes. */
 struct holder {
 	Datum xid;
 	NullableDatum lock;
 };
 
-/* One test of a scan. */
+/*
+ * One test of a scan against the rivals' changes. `holders` collects a struct holder for
+ * each rival to wait for.
+ */
 struct test {
 	struct scan_watch *w;
 	struct conditions *conditions;
@@ -56,8 +72,11 @@ struct test {
 };
 
 /*
- * Whether a fitting change is one for which the probe would wait too. A join, or a
- * condition that only the probe understands, could still rule it out.
+ * True if the probe would also wait for a change that fits this test, so that C may wait
+ * for its holder without the probe. That holds only for a statement's single scan, with
+ * all its conditions tested. Otherwise a join, or a condition that only the probe
+ * understands, could still rule the change out. For a role that may not read the images,
+ * the primary key is all that either of them uses.
  */
 static bool is_conclusive(const struct test *t)
 {
@@ -67,6 +86,10 @@ static bool is_conclusive(const struct test *t)
 	       (c->may_test ? c->is_exact : c->has_key);
 }
 
+/*
+ * True if the change's old or new image passes the scan's conditions. The old image
+ * stands for a row that the change hides, and the new one for a row that it shows.
+ */
 static bool fits(const struct test *t, const struct rival *rival)
 {
 	MemoryContext previous = MemoryContextSwitchTo(t->w->per_image);
@@ -81,7 +104,10 @@ static bool fits(const struct test *t, const struct rival *rival)
 	return is_fitting;
 }
 
-/* Notes a fitting change's holder, or returns true if the probe must decide. */
+/*
+ * The visitor of a test. It notes the holder of a fitting change, once for each holder.
+ * It returns true, which ends the search, if the probe must decide.
+ */
 static bool test_rival(const struct rival *rival, void *test)
 {
 	struct test *t = test;
@@ -115,7 +141,12 @@ static struct rival_search search_of(const struct scan_watch *w,
 				      .argument = argument };
 }
 
-/* Waits for the conclusive changes. True if the probe must decide. */
+/*
+ * Tests a scan with the current values of its conditions. It finds the rivals' changes by
+ * the narrowest index that the conditions allow: by primary key, by the tag of an indexed
+ * column, or else by table. It waits for the holders only after the search has ended.
+ * Returns true if the probe must decide instead.
+ */
 static bool run_test(struct test *t)
 {
 	struct scan_watch *w = t->w;
@@ -153,7 +184,10 @@ static bool test_scan(struct scan_watch *w)
 	return run_test(&(struct test){ .w = w, .conditions = w->conditions });
 }
 
-/* The probe covers every scan, under the same snapshot. */
+/*
+ * Lets the probe wait for the whole plan. It covers every scan under the statement's
+ * snapshot, so no scan needs another test.
+ */
 static void decide_by_probe(struct query *q)
 {
 	probe_await_plan(q, false);
@@ -165,7 +199,10 @@ static bool is_any_rival(const struct rival *rival, void *unused)
 	return true;
 }
 
-/* Keeps a change's images, or returns true if it cannot. */
+/*
+ * The visitor of load_images(). It parses a change's images into w->images. It returns
+ * true, which ends the search, if there are too many or one cannot be tested.
+ */
 static bool keep_images(const struct rival *rival, void *watch)
 {
 	struct scan_watch *w = watch;
@@ -189,6 +226,10 @@ static bool keep_images(const struct rival *rival, void *watch)
 	return false;
 }
 
+/*
+ * Parses the images of all the table's rivals into w->images. False if that list is
+ * incomplete, so that the probe must decide.
+ */
 static bool load_images(struct scan_watch *w)
 {
 	struct rival_search search = search_of(w, keep_images, w);
@@ -200,7 +241,10 @@ static bool load_images(struct scan_watch *w)
 	return has_all;
 }
 
-/* With a `partner`, by the join's clauses. True if the probe must decide. */
+/*
+ * Tests w->images with the scan's current conditions, or, given a `partner` row from the
+ * join's other side, with the join's conditions. True if the probe must decide.
+ */
 static bool test_kept_images(struct scan_watch *w, TupleTableSlot *partner)
 {
 	w->n_comparisons += list_length(w->images);
@@ -216,7 +260,11 @@ static bool test_kept_images(struct scan_watch *w, TupleTableSlot *partner)
 	return false;
 }
 
-/* With `remember`, it notes the values instead. */
+/*
+ * True if an executor parameter of the scan's conditions has changed since the last test,
+ * as it does for each outer row of a nested loop. With `remember`, it stores the current
+ * values in the current memory context instead, and its result means nothing.
+ */
 static bool has_new_params(struct scan_watch *w, bool remember)
 {
 	const EState *estate = w->q->estate;
@@ -255,7 +303,13 @@ static bool has_new_params(struct scan_watch *w, bool remember)
 	return false;
 }
 
-/* For a scan with new values, as on the inner side of a nested loop. */
+/*
+ * Tests a scan whose parameters have new values. A scan by key or tag searches the index
+ * again, which is cheap. Any other would read all the table's changes for each outer row,
+ * so it parses their images once, and tests them in memory from then on. The snapshot
+ * stays the same, so a table without rivals needs no further test. Returns true if the
+ * probe must decide.
+ */
 static bool test_again(struct scan_watch *w)
 {
 	struct rival_search any = search_of(w, is_any_rival, NULL);
@@ -272,6 +326,10 @@ static bool test_again(struct scan_watch *w)
 	return test_kept_images(w, NULL);
 }
 
+/*
+ * Runs before each row of a scan whose conditions need values from the run. It tests the
+ * scan before its first row, and again whenever those values have changed.
+ */
 static void before_scanned_row(void *watch)
 {
 	struct scan_watch *w = watch;
@@ -289,6 +347,10 @@ static void before_scanned_row(void *watch)
 	MemoryContextSwitchTo(previous);
 }
 
+/*
+ * Runs after each row of the join's other side, before the join uses that row; see
+ * leave_to_join().
+ */
 static void after_partner_row(void *watch, TupleTableSlot *row)
 {
 	struct scan_watch *w = watch;
@@ -298,7 +360,11 @@ static void after_partner_row(void *watch, TupleTableSlot *row)
 		decide_by_probe(w->q);
 }
 
-/* A join skips its other side if this one is empty or has only NULL keys, as a rival may have left it. */
+/*
+ * Runs after each row of the join. A join can end without reading its other side, if the
+ * watched side is empty or has only NULL keys, as a rival may have left it. The kept
+ * images have then not met every partner, so the probe decides.
+ */
 static void after_joined_row(void *watch, TupleTableSlot *row)
 {
 	struct scan_watch *w = watch;
@@ -307,6 +373,10 @@ static void after_joined_row(void *watch, TupleTableSlot *row)
 		decide_by_probe(w->q);
 }
 
+/*
+ * The node below a Hash or Material node, which only pass rows on, or else the node
+ * itself.
+ */
 static PlanState *source_of(PlanState *node)
 {
 	return IsA(node, HashState) || IsA(node, MaterialState)
@@ -314,6 +384,10 @@ static PlanState *source_of(PlanState *node)
 		       : node;
 }
 
+/*
+ * True if a row of this side of the join has no effect on the result unless it has a
+ * partner.
+ */
 static bool drops_unmatched(JoinType type, bool is_inner)
 {
 	switch (type) {
@@ -331,8 +405,18 @@ static bool drops_unmatched(JoinType type, bool is_inner)
 }
 
 /*
- * A scan below a hash join has no condition from the join, so many images fit it. They
- * matter only if the other side yields a partner, which is tested as those rows come.
+ * Postpones the decision on a scan that images fit, if the join above it can still rule
+ * them out. Returns false if the probe must decide now.
+ *
+ * A scan below a hash join, or on the inner side of a nested loop without parameters, has
+ * no condition from the join, so many images fit it. Such an image matters only if the
+ * other side yields a partner for it. So the fitting images are kept, and each row of the
+ * other side is tested against them as it comes. That is enough under three conditions:
+ *
+ *  - The join drops this side's unmatched rows.
+ *  - Neither the scan nor the join computes anything that could fail on an undecided row
+ *    before its partner has come; see conditions_add_join().
+ *  - The other side does not rely on this side in the same way.
  */
 static bool leave_to_join(struct scan_watch *w)
 {
@@ -355,7 +439,10 @@ static bool leave_to_join(struct scan_watch *w)
 		return false;
 	partner = is_inner ? outerPlanState(w->join)
 			   : source_of(innerPlanState(w->join));
-	/* Two sides cannot rely on each other, because both rows of a pair may be hidden. */
+	/*
+	 * If rivals hid both rows of a pair, neither side would yield the other's
+	 * partner.
+	 */
 	for (int i = 0; i < list_length(w->q->scans); i++) {
 		const struct scan_watch *other = list_nth(w->q->scans, i);
 
@@ -414,6 +501,13 @@ void reads_start(struct query *q)
 	}
 }
 
+/*
+ * Under READ COMMITTED, a write or locking read that meets a concurrently updated row
+ * goes on with its newer version. The snapshot does not show that change's images, so the
+ * tests before the scan have missed it. This tests the changes that have committed since
+ * the snapshot, in each table that the statement writes or locks. The values of executor
+ * parameters are gone by now, so conditions with such a parameter count as true.
+ */
 void reads_check_newer(struct query *q)
 {
 	/* Under an old snapshot, the server refuses a newer version. */

@@ -8,13 +8,20 @@
 #include <utils/jsonb.h>
 
 enum {
+	/* Slots for the session's own floors. Tables whose oids collide replace each other. */
 	OWN_FLOORS = 64,
 	OWN_OLDER_MAX = 64,
 	/* So many local transactions cost less in one range than one by one. */
 	RECENT_XACTS = 128,
 };
 
-/* The local transactions that can have rows: all from `since` on, and the older ones. */
+/*
+ * A floor is a low-water mark for searches by table. Phase two deletes rows of
+ * treaty_at.change, and their index entries stay until a vacuum. The floor lets a search
+ * skip those entries: only the local transactions from `since` on, and those in `older`,
+ * can have live rows. A floor of all zeros skips nothing. Section 13 of capture/README.md
+ * has the argument.
+ */
 struct floor {
 	uint64 since;
 	int n_older;
@@ -22,13 +29,16 @@ struct floor {
 };
 
 /*
- * The agents' floor is up to five seconds old, so each search leaves a higher one for the
- * session's next, by the same argument. That counts only for a later snapshot, and only
- * while the agents' floor from which it descends is the current one.
+ * The agents' floor is up to five seconds old, so each complete search leaves a higher
+ * floor for the session's next search of that table. If a local transaction had ended in
+ * the search's snapshot and had no row there, it cannot have one later. So the own floor
+ * is valid for any later snapshot. A restore can bring rows back, and voids the agents'
+ * floor; the own floor therefore counts only while the agents' floor from which it
+ * descends is still the current one.
  */
 static struct own_floor {
 	Oid rel;
-	TransactionId descends_from;
+	TransactionId descends_from; /* the xmin of that floor's row */
 	uint64 xmax; /* with n_running, it orders the snapshots */
 	uint32 n_running;
 	int n_older; /* over OWN_OLDER_MAX, the floor is useless */
@@ -36,12 +46,19 @@ static struct own_floor {
 	uint64 older[OWN_OLDER_MAX];
 } own_floors[OWN_FLOORS];
 
-/* For an id within 2^31 of `next`. */
+/*
+ * Gives a 32-bit transaction id its epoch. The id must be within 2^31 of the full id
+ * `next`, as every id in a snapshot is.
+ */
 static uint64 widen(TransactionId xid, uint64 next)
 {
 	return next + (int32)(xid - (uint32)next);
 }
 
+/*
+ * Begins a search that has no fallback. The join has checked this index (try_hook()), so
+ * it can be unusable only after DDL on capture's own table.
+ */
 static void begin_changes(struct search *s, enum store_index index,
 			  Snapshot snapshot, int n_keys, const char *me)
 {
@@ -51,7 +68,12 @@ static void begin_changes(struct search *s, enum store_index index,
 			       me));
 }
 
-/* The snapshot keeps vacuum from the rows that were deleted after it. */
+/*
+ * The snapshot under which to read treaty_at.change. A search for newer changes must also
+ * see those that phase two has deleted, so it reads every row that vacuum could not
+ * remove yet, and visit_row() filters them. The statement's own snapshot keeps vacuum
+ * from the rows that were deleted after it.
+ */
 static Snapshot snapshot_for(const struct rival_search *r, SnapshotData *space)
 {
 	Relation changes;
@@ -64,6 +86,10 @@ static Snapshot snapshot_for(const struct rival_search *r, SnapshotData *space)
 	return space;
 }
 
+/*
+ * Passes the search's current row to the visitor, if it is a rival's change in the table.
+ * A row without an image is only a lock. Returns true to end the search.
+ */
 static bool visit_row(const struct rival_search *r, const struct search *s)
 {
 	struct rival rival = { s->values[CHANGE_XID],
@@ -88,6 +114,11 @@ static bool visit_row(const struct rival_search *r, const struct search *s)
 	return r->visit(&rival, r->argument);
 }
 
+/*
+ * A change is indexed by the hash of its new key, or of its old key after a DELETE. A
+ * second index has the old key of an UPDATE that has changed the key. Searching both
+ * finds every change whose old or new row has one of the keys.
+ */
 bool rivals_of_keys(const struct rival_search *r, const List *keys)
 {
 	SnapshotData space = { 0 };
@@ -113,7 +144,10 @@ bool rivals_of_keys(const struct rival_search *r, const List *keys)
 	return has_ended;
 }
 
-/* The local transactions that the snapshot does not show. */
+/*
+ * A floor of exactly the local transactions that the snapshot does not show: the running
+ * ones, and all later ones.
+ */
 static struct floor floor_of_snapshot(Snapshot snapshot, uint64 next)
 {
 	struct floor f = { widen(snapshot->xmax, next), (int)snapshot->xcnt,
@@ -124,7 +158,11 @@ static struct floor floor_of_snapshot(Snapshot snapshot, uint64 next)
 	return f;
 }
 
-/* From a row of treaty_at.floor. */
+/*
+ * The agents' floor for one table, from a row of treaty_at.floor. The older transactions
+ * are those that were running, and those that `holding` lists for the table, as the text
+ * of an array. treaty_at.raise_floor() writes that row.
+ */
 static struct floor parse_floor(const struct search *s, Oid rel)
 {
 	enum { SINCE, RUNNING, HOLDING };
@@ -154,6 +192,11 @@ static struct floor parse_floor(const struct search *s, Oid rel)
 	return f;
 }
 
+/*
+ * True if the session's floor `own` is valid for the search that is building `next`. That
+ * search's snapshot must not be older: its xmax is higher, or it is equal and no more
+ * transactions are running.
+ */
 static bool serves(const struct own_floor *own, const struct own_floor *next)
 {
 	return own->rel == next->rel &&
@@ -163,7 +206,13 @@ static bool serves(const struct own_floor *own, const struct own_floor *next)
 		(own->xmax == next->xmax && own->n_running >= next->n_running));
 }
 
-/* As current_floor(), or the session's own. It sets next->descends_from if there is one. */
+/*
+ * The best floor for a search: the session's own if that is valid, otherwise the agents',
+ * and otherwise one that skips nothing. The agents' floor counts only if it was written
+ * in place, by this run of the server, and for this treaty_at.change; keep those tests
+ * equal to treaty_at.current_floor(). Sets next->descends_from if the search may leave a
+ * floor of its own.
+ */
 static struct floor find_floor(const struct rival_search *r,
 			       struct own_floor *next)
 {
@@ -181,7 +230,10 @@ static struct floor find_floor(const struct rival_search *r,
 	    DatumGetObjectId(s.values[CHANGE]) ==
 		    get_relname_relid("change",
 				      RelationGetNamespace(s.table))) {
-		/* An old snapshot may be another session's. */
+		/*
+		 * An old snapshot may have been imported from another session, so it
+		 * neither uses nor leaves an own floor.
+		 */
 		if (!IsolationUsesXactSnapshot())
 			next->descends_from = search_xmin(&s);
 		if (next->descends_from && serves(own, next)) {
@@ -196,6 +248,10 @@ static struct floor find_floor(const struct rival_search *r,
 	return f;
 }
 
+/*
+ * Notes that a local transaction may have rows, unless `since` covers it. If the list
+ * overflows, n_older passes OWN_OLDER_MAX, and serves() rejects the floor.
+ */
 static void note_older(struct own_floor *f, uint64 xact)
 {
 	if (xact >= f->since || f->n_older > OWN_OLDER_MAX)
@@ -208,7 +264,10 @@ static void note_older(struct own_floor *f, uint64 xact)
 	f->n_older++;
 }
 
-/* Notes the local transactions that the snapshot does not show, and our own. */
+/*
+ * Begins the floor that a search will leave. The transactions that its snapshot does not
+ * show may yet commit rows, and so may our own, so it keeps all of those.
+ */
 static void start_floor(struct own_floor *f, uint64 lowest, Snapshot snapshot,
 			uint64 next_xid)
 {
@@ -221,7 +280,10 @@ static void start_floor(struct own_floor *f, uint64 lowest, Snapshot snapshot,
 		note_older(f, U64FromFullTransactionId(own));
 }
 
-/* As oldest_xact(). */
+/*
+ * No local transaction before this one has a change that the search must find. Keep it
+ * equal to treaty_at.oldest_xact().
+ */
 static uint64 oldest_xact(const struct rival_search *r)
 {
 	uint64 next_xid = U64FromFullTransactionId(ReadNextFullTransactionId());
@@ -236,6 +298,13 @@ static uint64 oldest_xact(const struct rival_search *r)
 	return f.since;
 }
 
+/*
+ * Four ranges together have every change that can have the value. In the tag's index,
+ * they are the value's own tag, and the layout itself, which marks an UPDATE of that
+ * column. In the index by layout, they are the table's changes with a lower and with a
+ * higher layout, whose tags are of other columns. reads/tags.sql explains tags, and
+ * treaty_at.tags_are_clear() makes the same search.
+ */
 bool rivals_of_tag(const struct rival_search *r, int64 layout, int slot,
 		   int64 tag)
 {
@@ -264,6 +333,12 @@ bool rivals_of_tag(const struct rival_search *r, int64 layout, int slot,
 	return has_ended;
 }
 
+/*
+ * Looks up each of the floor's older transactions, and then the range from `since` on. On
+ * the way it notes every transaction that still has a row, including the session's own.
+ * If the search reaches its end, that list is complete, and becomes the session's floor
+ * for the table.
+ */
 bool rivals_in_table(const struct rival_search *r)
 {
 	uint64 next_xid = U64FromFullTransactionId(ReadNextFullTransactionId());

@@ -2,14 +2,20 @@
 #define CAPTURE_NATIVE_RIVALS_H
 
 /*
- * Finds the changes of other global transactions in one table, as rival_images() does.
+ * Finds the changes that other global transactions have in one table, as
+ * treaty_at.rival_images() does. A search may visit more changes than its keys or tag
+ * select, and may visit one twice, but it misses none. It checks no privilege;
+ * conditions.c decides what a role may learn from the images.
  */
 
 #include "capture/native/session.h"
 
 #pragma GCC visibility push(hidden)
 
-/* Borrowed for the call of the visitor. */
+/*
+ * One change of a rival, with its old image, its new image or both. Borrowed for the call
+ * of the visitor.
+ */
 struct rival {
 	Datum holder;
 	NullableDatum lock;
@@ -19,20 +25,26 @@ struct rival {
 
 struct rival_search {
 	Oid rel;
-	const char *me;
+	const char *me; /* the xid whose changes are left out */
 	Snapshot snapshot;
-	/* Instead of those that it shows: the changes since, even if they have ended. */
+	/*
+	 * If true, find the changes that have committed since the snapshot, even if phase
+	 * two has deleted them by now. Otherwise find those that the snapshot shows.
+	 */
 	bool is_for_newer;
 	/* Returns true to end the search. */
 	bool (*visit)(const struct rival *rival, void *argument);
 	void *argument;
 };
 
-/* Both return true if the visitor has. `keys` are literals of the primary key. */
+/*
+ * Each search returns true if its visitor has ended it. `keys` are literals of the
+ * primary key.
+ */
 bool rivals_in_table(const struct rival_search *search);
 bool rivals_of_keys(const struct rival_search *search, const List *keys);
 
-/* The changes with this tag, with any value in its column, or with another layout. */
+/* Visits the changes that may have the value with this tag in the tagged column `slot`. */
 bool rivals_of_tag(const struct rival_search *search, int64 layout, int slot,
 		   int64 tag);
 

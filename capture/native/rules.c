@@ -8,16 +8,25 @@
 
 enum { CACHED_TABLES_MAX = 1000 };
 
+/*
+ * One table's parsed rules. An entry is current while its `generation` is the session's.
+ * DDL on the table clears that number, and a replaced trigger function raises the
+ * session's.
+ */
 struct cached {
 	Oid rel;
-	uint64 generation;   /* 0 once the table has changed */
-	struct rules *rules; /* or NULL */
+	uint64 generation;
+	struct rules *rules; /* NULL if PL/pgSQL must serve the table */
 };
 
 static MemoryContext cache_memory;
 static HTAB *cache;
-static uint64 invalidations;
+static uint64 invalidations; /* counts the calls of on_table_change() */
 
+/*
+ * The relcache callback. A `rel` of 0 means that any table may have changed. It frees
+ * nothing, because it can run whenever the server takes a lock.
+ */
 static void on_table_change(Datum unused, Oid rel)
 {
 	HASH_SEQ_STATUS all;
@@ -54,7 +63,11 @@ const Trigger *rules_trigger(Relation table)
 	return NULL;
 }
 
-/* The text after "-- Native: " up to the end of that line, or NULL. */
+/*
+ * The text after "-- Native: " in the source of a row trigger's function, or NULL. That
+ * comment is the last line before "#variable_conflict". Only a function in capture's
+ * schema is believed.
+ */
 static char *read_line(Oid function)
 {
 	static const char mark[] = "\n-- Native: ";
@@ -70,7 +83,10 @@ static char *read_line(Oid function)
 			PROCOID, row, Anum_pg_proc_prosrc, &is_null));
 		char *body = strstr(source, "\n#variable_conflict");
 
-		/* Further down, a column's name could look like the mark. */
+		/*
+		 * The mark counts only before the body, in which a column's name could
+		 * look like it.
+		 */
 		line = strstr(source, mark);
 		if (line && line < body) {
 			*body = '\0';
@@ -88,7 +104,9 @@ static int32 name_hash(const char *name)
 	return text_hash(name, strlen(name));
 }
 
-/* The only column whose name has this hash, or -1. */
+/*
+ * The index of the column whose name has this hash. -1 if no column has it, or if two do.
+ */
 static int find_column(TupleDesc table, int64 hash)
 {
 	int found = -1;
@@ -105,6 +123,10 @@ static int find_column(TupleDesc table, int64 hash)
 	return found;
 }
 
+/*
+ * Parses a list of hashed column names, each after a space. Like the other parsers here,
+ * it advances `rest`, and returns false if C cannot serve the table.
+ */
 static bool parse_columns(char **rest, TupleDesc table, struct columns *out)
 {
 	for (out->n = 0; **rest == ' '; out->n++) {
@@ -123,6 +145,10 @@ static FmgrInfo *hash_function_of(Oid type)
 			->hash_extended_proc_finfo;
 }
 
+/*
+ * Parses "/ SEED ODD/ COLUMNS". If the item has no such part, the lock keeps no columns,
+ * and a write that needs it goes to PL/pgSQL.
+ */
 static bool parse_lock(char **rest, TupleDesc table, struct lock *out)
 {
 	if (**rest != '/')
@@ -146,6 +172,10 @@ static bool parse_lock(char **rest, TupleDesc table, struct lock *out)
 	return true;
 }
 
+/*
+ * True for a valid unique B-tree of plain columns without a predicate, in which C can
+ * search for a duplicate.
+ */
 static bool is_plain_index(Relation index)
 {
 	return index->rd_index->indisvalid && index->rd_index->indisunique &&
@@ -155,7 +185,11 @@ static bool is_plain_index(Relation index)
 	       !RelationGetIndexPredicate(index);
 }
 
-/* Compares the table's unique indexes with the hashes that the trigger knows. */
+/*
+ * Compares the table's unique and exclusion indexes with the hashed names that the
+ * trigger knows. CREATE INDEX CONCURRENTLY enforces its index before any event trigger
+ * has renewed the trigger, so the rules then lack that index's locks.
+ */
 static void parse_indexes(char **rest, Relation table, struct rules *r)
 {
 	List *oids = RelationGetIndexList(table), *known = NIL;
@@ -177,6 +211,10 @@ static void parse_indexes(char **rest, Relation table, struct rules *r)
 	}
 }
 
+/*
+ * Parses one item of the line: a letter, and what native/rules.sql says follows it. An
+ * unknown letter leaves the table to PL/pgSQL.
+ */
 static bool parse_item(char **rest, Relation table, struct rules *r)
 {
 	TupleDesc columns = RelationGetDescr(table);
@@ -217,7 +255,10 @@ static bool parse_item(char **rest, Relation table, struct rules *r)
 	       parse_lock(rest, columns, &rule->lock);
 }
 
-/* As settings_fit_sql(). */
+/*
+ * Which settings can change the text of the table's rows. The lists of types must agree
+ * with treaty_at.settings_fit_sql(). An enum's text depends on no setting either.
+ */
 static enum image_settings settings_of(TupleDesc table)
 {
 	enum image_settings settings = IMAGE_FIXED;
@@ -257,6 +298,10 @@ static size_t size_of_rules(int n_rules)
 	return offsetof(struct rules, rules) + n_rules * sizeof(struct rule);
 }
 
+/*
+ * Parses the items, which semicolons separate. NULL unless all are understood, and the
+ * table has a primary key and a row lock that C can compute.
+ */
 static struct rules *parse_rules(Relation table)
 {
 	const Trigger *trigger = rules_trigger(table);
@@ -284,6 +329,10 @@ static struct rules *copy_rules(const struct rules *r, MemoryContext memory)
 		      size_of_rules(r->n_rules));
 }
 
+/*
+ * Caches a table's rules. A full cache is emptied, which is safe because callers get only
+ * copies.
+ */
 static void remember(Oid rel, uint64 generation, const struct rules *r)
 {
 	struct cached *c;
@@ -318,12 +367,27 @@ struct rules *rules_dup(Relation table)
 	if (c && c->generation == generation)
 		return copy_rules(c->rules, CurrentMemoryContext);
 	r = parse_rules(table);
+	/*
+	 * Parsing takes locks. If an invalidation has arrived meanwhile, it may concern
+	 * this table.
+	 */
 	if (invalidations == before)
 		remember(rel, generation, r);
 	return r;
 }
 
-/* hash_record_extended() of the seed and the columns. */
+void require_deformed(const TupleTableSlot *row)
+{
+	if (row->tts_nvalid < row->tts_tupleDescriptor->natts)
+		elog(ERROR, "treaty_native: a row is not deformed");
+}
+
+/*
+ * This must give the same bits as the SQL of lock_sql(), or sessions with and without the
+ * library would not see each other's locks. That SQL is hash_record_extended(ROW(seed,
+ * columns…), seed), which starts at 0 and, for each field, multiplies by 31 and adds the
+ * field's extended hash. The lowest bit then says whether the lock is odd.
+ */
 bool lock_compute(const struct lock *lock, const TupleTableSlot *row,
 		  int64 *value)
 {
@@ -331,6 +395,7 @@ bool lock_compute(const struct lock *lock, const TupleTableSlot *row,
 	uint64 hash = DatumGetUInt64(
 		DirectFunctionCall2(hashint8extended, seed, seed));
 
+	require_deformed(row);
 	for (int i = 0; i < lock->columns.n; i++) {
 		int at = lock->columns.at[i];
 		Form_pg_attribute a =

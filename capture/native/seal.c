@@ -1,6 +1,12 @@
 /*
- * Seals a local transaction, as close_branch() and registration() do. It only reads and
- * locks until it knows that the branch is a usual one.
+ * Seals a local transaction: the fast path of treaty_at.close_branch() and
+ * treaty_at.registration(). Keep it equal to those functions.
+ *
+ * The seal is the last step before the COMMIT. It proves that every write has an image,
+ * stores a row of treaty_at.branch, and returns the body that the client registers with
+ * the coordinator. C refuses no branch itself: it only reads and locks until it knows
+ * that every check passes, and otherwise PL/pgSQL repeats the checks and raises the
+ * error.
  */
 
 #include "capture/native/branch.h"
@@ -19,12 +25,18 @@
 #include <utils/json.h>
 
 enum {
-	CHANGES_MAX = 100, /* the keys_max of close_and_describe() */
+	/* Must equal the keys_max that close_and_describe() passes. */
+	CHANGES_MAX = 100,
+	/* A smaller branch skips the sum of all branches. Must equal close_branch()'s 2048. */
 	SMALL_BRANCH_BYTES = 2048,
+	/* Of one global transaction in this database. Must equal check_branch()'s 256 MiB. */
 	IMAGE_BYTES_MAX = 256 * 1024 * 1024,
 };
 
-/* The columns of treaty_at.server. */
+/*
+ * The columns of treaty_at.server, whose one row an agent writes after checking the
+ * server.
+ */
 enum {
 	SERVER_STARTED = 1,
 	SERVER_DATABASE,
@@ -37,14 +49,15 @@ enum {
 	SERVER_COLUMNS
 };
 
+/* What the seal has learnt about the local transaction's rows of treaty_at.change. */
 struct seal {
 	const char *xid;
 	Snapshot snapshot;
 	StringInfoData changes; /* the members of a JSON array */
 	int n_changes, n_kept;
 	int64 image_bytes;
-	List *tables; /* the latest one first */
-	List *kept_tables;
+	List *tables;      /* the written tables, the latest one first */
+	List *kept_tables; /* the tables with kept locks */
 	int64 written_locks[CHANGES_MAX], kept_locks[CHANGES_MAX];
 	ItemPointerData kept_rows[CHANGES_MAX];
 	Datum server[SERVER_COLUMNS];
@@ -59,6 +72,12 @@ static const uint32 *elements_of(Datum value, int *n)
 	return ARR_HASNULL(array) ? NULL : (uint32 *)ARR_DATA_PTR(array);
 }
 
+/*
+ * True if the event triggers are the same as when an agent listed the uncovered tables.
+ * `listed` has the xmin of each row of pg_event_trigger, so any CREATE, ALTER or DROP of
+ * one shows. Only capture's event triggers void that list after DDL, so it cannot be
+ * trusted if they may have been off in between.
+ */
 static bool has_same_watchers(Datum listed, Snapshot snapshot)
 {
 	Relation catalog = table_open(EventTriggerRelationId, AccessShareLock);
@@ -77,6 +96,12 @@ static bool has_same_watchers(Datum listed, Snapshot snapshot)
 	return is_same && n == n_listed;
 }
 
+/*
+ * True if the session's statistics count an inserted, updated or deleted row in one of
+ * the `listed` tables. The counters also include rolled-back savepoints, and earlier
+ * transactions whose counts are not flushed yet. That can only cause a needless check in
+ * PL/pgSQL.
+ */
 static bool may_have_written_any(Datum listed)
 {
 	static const PGFunction counters[] = {
@@ -98,7 +123,15 @@ static bool may_have_written_any(Datum listed)
 	return !tables;
 }
 
-/* As may_have_escaped(). */
+/*
+ * True if this transaction may have written a table that capture does not cover. Keep it
+ * equal to treaty_at.may_have_escaped().
+ *
+ * The exact check copies the server's whole lock table. So agents list the uncovered
+ * tables in treaty_at.uncovered, and the seal asks the session's row counters about those
+ * alone. The list counts only if the counters are on, no DDL has voided it, and it is
+ * less than a minute old. The minute must equal the interval in the SQL function.
+ */
 static bool may_have_escaped(Snapshot snapshot)
 {
 	enum { RELATIONS, WATCHERS, LISTED };
@@ -121,7 +154,10 @@ static bool may_have_escaped(Snapshot snapshot)
 	return may_have;
 }
 
-/* As is_granted(), for SELECT. */
+/*
+ * True if the role's SELECT on treaty_at.change covers all rows, despite any row-level
+ * security there. Keep it equal to treaty_at.is_granted() for SELECT.
+ */
 static bool is_granted(Oid changes, Oid role)
 {
 	HeapTuple row = SearchSysCache1(RELOID, ObjectIdGetDatum(changes));
@@ -139,7 +175,11 @@ static bool is_granted(Oid changes, Oid role)
 	return granted;
 }
 
-/* As may_see_keys(). */
+/*
+ * True if the seal's result may show the primary keys of the table `root`. The caller
+ * must be able to read either all images, or every row of that table. The seal runs as
+ * the admin, so the caller is the outer user. Keep it equal to treaty_at.may_see_keys().
+ */
 static bool may_see_keys(Oid changes, Oid root)
 {
 	Oid caller = GetOuterUserId();
@@ -166,6 +206,12 @@ static void put_json(StringInfo out, const char *before, const char *value)
 	escape_json(out, value ? value : "");
 }
 
+/*
+ * Appends one change to the registration's JSON array, which the coordinator shows to
+ * operators. `root` is the change's table, or the root of its partition tree. If the
+ * change has no key, or the caller may not see it, the first 16 digits of the image's MD5
+ * take its place, as in close_branch().
+ */
 static void describe_change(StringInfo out, const struct search *s, Oid root)
 {
 	int key = s->nulls[CHANGE_NEW_KEY] ? CHANGE_OLD_KEY : CHANGE_NEW_KEY;
@@ -194,6 +240,10 @@ static void describe_change(StringInfo out, const struct search *s, Oid root)
 	appendStringInfoString(out, "]}");
 }
 
+/*
+ * Adds a change with an image to the seal. False if there are too many, or if its table
+ * no longer exists.
+ */
 static bool add_change(struct seal *seal, const struct search *s)
 {
 	Oid rel = DatumGetObjectId(s->values[CHANGE_REL]);
@@ -211,13 +261,17 @@ static bool add_change(struct seal *seal, const struct search *s)
 		if (!s->nulls[c])
 			seal->image_bytes += DatumGetInt32(DirectFunctionCall1(
 				textoctetlen, s->values[c]));
-	/* A DELETE has no lock here, and a kept lock is a hash. */
+	/*
+	 * The change of a DELETE has no lock value. Store 1, which matches no kept lock:
+	 * row locks are even, and any other lock is a 64-bit hash.
+	 */
 	seal->written_locks[seal->n_changes++] =
 		s->nulls[CHANGE_LOCK] ? 1
 				      : DatumGetInt64(s->values[CHANGE_LOCK]);
 	return true;
 }
 
+/* Adds the kept lock of a locking read to the seal. False if there are too many. */
 static bool add_kept_lock(struct seal *seal, const struct search *s)
 {
 	if (seal->n_kept == CHANGES_MAX)
@@ -229,13 +283,19 @@ static bool add_kept_lock(struct seal *seal, const struct search *s)
 	return true;
 }
 
-/* False if there are too many. */
+/*
+ * Reads this local transaction's rows of treaty_at.change. A row with an image is a
+ * change, and a row with an empty old_key is a kept lock. Any other row is only a further
+ * lock of a change, and needs nothing here. Returns false if PL/pgSQL must seal the
+ * branch.
+ */
 static bool list_changes(struct seal *seal)
 {
 	FullTransactionId xact = GetTopFullTransactionIdIfAny();
 	bool is_usual = true;
 	struct search s;
 
+	/* A transaction without an id has written nothing. */
 	if (!FullTransactionIdIsValid(xact))
 		return true;
 	if (!search_begin(&s, CHANGE_BY_XID, seal->snapshot, 2))
@@ -253,7 +313,10 @@ static bool list_changes(struct seal *seal)
 	return is_usual;
 }
 
-/* Any other kept lock needs its claims. */
+/*
+ * True if each kept lock is also the lock of a row that this transaction has inserted or
+ * updated. Such a kept lock is redundant, and any other needs its claims.
+ */
 static bool has_written_kept_rows(const struct seal *seal)
 {
 	for (int k = 0; k < seal->n_kept; k++) {
@@ -268,7 +331,11 @@ static bool has_written_kept_rows(const struct seal *seal)
 	return true;
 }
 
-/* Whether check_branch() would pass. */
+/*
+ * True if treaty_at.check_branch() would accept the branch's size: its rows against
+ * treaty.rows_max, and its images together with those of the xid's earlier branches. A
+ * rollback holds all images in arrays, which the server limits to 1 GB.
+ */
 static bool is_within_limits(const struct seal *seal)
 {
 	enum { BRANCH_IMAGE_BYTES = 2 };
@@ -292,7 +359,11 @@ static bool is_within_limits(const struct seal *seal)
 	return bytes <= IMAGE_BYTES_MAX;
 }
 
-/* As this_server(), if an agent has accepted it. */
+/*
+ * Reads treaty_at.server into seal->server. True if an agent has checked this very server
+ * and found no reason to refuse it. After a restart, or in a copy of the database, the
+ * row names another start time or database. Keep it equal to treaty_at.this_server().
+ */
 static bool read_server(struct seal *seal)
 {
 	Relation table = store_open(STORE_SERVER, AccessShareLock);
@@ -320,7 +391,12 @@ static bool try_lock_shared(int32 first_key, int32 second_key)
 		Int32GetDatum(second_key)));
 }
 
-/* Whether check_renames() would pass. It looks after it has the locks. */
+/*
+ * True if treaty_at.check_renames() would pass for every written table. Locks and images
+ * spell the names of tables and columns, so no branch may commit across a rename. The
+ * shared advisory locks keep later renames out until the COMMIT. The snapshot is taken
+ * after the locks, so it shows every earlier rename that is still listed.
+ */
 static bool excludes_renames(const struct seal *seal)
 {
 	Snapshot snapshot;
@@ -336,11 +412,17 @@ static bool excludes_renames(const struct seal *seal)
 	return !may_meet;
 }
 
+/* Stores the sealed branch in treaty_at.branch. DDL and phase two find it there. */
 static void insert_branch(const struct seal *seal, Relation branches)
 {
 	int n = list_length(seal->tables);
 	Datum tables[CHANGES_MAX];
 
+	/* add_change() adds at most one table for each change, and at most CHANGES_MAX changes. */
+	if (n < 1 || n > seal->n_changes || n > CHANGES_MAX)
+		elog(ERROR,
+		     "treaty_native: a branch has %d tables for %d changes", n,
+		     seal->n_changes);
 	for (int i = 0; i < n; i++)
 		tables[i] = ObjectIdGetDatum(list_nth_oid(seal->tables, i));
 	store_insert(
@@ -354,6 +436,12 @@ static void insert_branch(const struct seal *seal, Relation branches)
 		(bool[5]){ false });
 }
 
+/*
+ * Does the work of treaty_at.seal_kept_locks(). Usually a transaction has updated each
+ * row that it has locked, and C deletes those redundant kept locks. If any other kept
+ * lock exists, PL/pgSQL settles all of them, because only it can add the claims that show
+ * a kept lock to old snapshots.
+ */
 static void settle_kept_locks(struct seal *seal, Relation changes)
 {
 	if (!has_written_kept_rows(seal)) {
@@ -368,7 +456,15 @@ static void settle_kept_locks(struct seal *seal, Relation changes)
 					  seal->snapshot);
 }
 
-/* False if it has written nothing. */
+/*
+ * Makes the last checks, and stores the branch. If it returns false, it has written
+ * nothing.
+ *
+ * The order matters. Locking the tables makes the server process pending invalidations,
+ * so the facts that follow show a switch or drain that has committed by then. The seal
+ * lock is shared until the local transaction ends, and phase two takes it exclusively. So
+ * phase two cannot run between the registration and the COMMIT.
+ */
 static bool store_branch(struct seal *seal)
 {
 	Relation branches = store_open(STORE_BRANCH, RowExclusiveLock);
@@ -389,7 +485,14 @@ static bool store_branch(struct seal *seal)
 	return can_store;
 }
 
-/* The text of registration(), with the spacing of json_build_object(). */
+/*
+ * The body that the client registers. Keep it equal to treaty_at.registration(), with the
+ * spacing of json_build_object().
+ *
+ * The member "instance" stamps the branch with this run of the server, the time and the
+ * flushed LSN. Phase two uses the stamp to tell this server from a copy of it; see
+ * rm-agent/identity/README.md.
+ */
 static const char *describe_branch(const struct seal *seal)
 {
 	const Datum *server = seal->server;
@@ -419,6 +522,18 @@ static const char *describe_branch(const struct seal *seal)
 	return out->data;
 }
 
+/*
+ * Follows the steps of close_branch(), under one new snapshot:
+ *
+ *  1. Check that no write can have escaped the row triggers.
+ *  2. List the changes and kept locks. A kept lock in a table without a change is left to
+ *     PL/pgSQL.
+ *  3. Check the limits.
+ *  4. If anything was written, take the locks and store the branch.
+ *
+ * Then treaty.branch becomes "sealed", after which the triggers refuse every write. An
+ * old snapshot is left to PL/pgSQL, because it can hide DDL.
+ */
 const char *branch_seal(const char *xid)
 {
 	const char *state = setting_value("treaty.branch");
@@ -432,6 +547,7 @@ const char *branch_seal(const char *xid)
 	seal = palloc0(sizeof(*seal));
 	seal->xid = xid;
 	initStringInfo(&seal->changes);
+	/* So that the snapshot shows what the current command has stored. */
 	CommandCounterIncrement();
 	seal->snapshot = RegisterSnapshot(GetLatestSnapshot());
 	is_sealed = !may_have_escaped(seal->snapshot) && list_changes(seal) &&
@@ -442,6 +558,7 @@ const char *branch_seal(const char *xid)
 	if (!is_sealed)
 		return NULL;
 	setting_set_local("treaty.branch", "sealed");
+	/* A crash must not lose one branch of a committed transaction. */
 	if (seal->tables && synchronous_commit == SYNCHRONOUS_COMMIT_OFF)
 		setting_set_local("synchronous_commit", "on");
 	return seal->tables ? describe_branch(seal) : "";

@@ -8,23 +8,32 @@
 
 enum { ARGUMENTS_MAX = 8 };
 
+/* Starts at 1, so that a zeroed cache entry is never current. */
 static uint64 generation = 1;
 static int sql_depth;
 
+/* The last result of session_facts(), and the state in which it was read. */
 static struct {
 	struct facts facts;
 	uint64 generation;
 	Oid login;
 } cache;
 
-/* The last error of sql_call(). */
+/*
+ * The last error of sql_call(). It counts only during the client's statement that began
+ * at `statement`.
+ */
 static struct {
 	MemoryContext memory;
 	ErrorData *error;
 	TimestampTz statement;
 } failure;
 
-/* The settings are a function, so this also hears of each change to them. */
+/*
+ * The syscache callback for pg_proc and pg_namespace. Capture stores its settings in the
+ * body of the function treaty_at.settings(), so each change of a setting arrives here
+ * too.
+ */
 static void on_catalog_change(Datum unused, int catalog, uint32 hash)
 {
 	generation++;
@@ -64,6 +73,10 @@ struct function {
 	Oid oid, owner, result_type;
 };
 
+/*
+ * Looks up a plain function by its schema, name and exact argument types, without the
+ * search_path. All members are 0 if there is none.
+ */
 static struct function find_function(Oid schema, const char *name, int n,
 				     const struct sql_argument *arguments)
 {
@@ -87,6 +100,10 @@ static struct function find_function(Oid schema, const char *name, int n,
 	return found;
 }
 
+/*
+ * Calls a function under `snapshot`. While it runs, sql_is_running() keeps the hooks away
+ * from its statements, which would otherwise recurse into them.
+ */
 static NullableDatum invoke(Oid function, Snapshot snapshot, int n,
 			    const struct sql_argument *arguments)
 {
@@ -124,7 +141,11 @@ void sql_note_failure(void)
 	MemoryContextReset(failure.memory);
 	failure.error = CopyErrorData();
 	failure.statement = GetCurrentStatementStartTimestamp();
-	/* A function may catch those; see note_conflict(). */
+	/*
+	 * The application may catch the error of NOWAIT, and any conflict of a session
+	 * that has neither an xid nor a barrier. So those are not raised again. Keep this
+	 * rule equal to treaty_at.note_conflict().
+	 */
 	if (setting_only_writes_wait() ||
 	    (failure.error->hint &&
 	     !strncmp(failure.error->hint, "NOWAIT ", 7)))
@@ -145,6 +166,7 @@ const char *sql_call(const char *name, Snapshot snapshot, int n_arguments,
 		ereport(ERROR, errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
 			errmsg("capture has lost its function %s() during a local transaction of %s; roll back and try again",
 			       name, setting_value("treaty.xid")));
+	/* A statement may make a call for each row, so each call frees its own memory. */
 	scratch = AllocSetContextCreate(CurrentMemoryContext, "treaty call",
 					ALLOCSET_DEFAULT_SIZES);
 	previous = MemoryContextSwitchTo(scratch);
@@ -181,7 +203,11 @@ void sql_raise_swallowed(bool is_failing)
 	ReThrowError(failure.error);
 }
 
-/* Any writer gets here, also a superuser. So the function runs as its owner. */
+/*
+ * Returns the text of treaty_at.native_facts(), or "". Every writer of a captured table
+ * gets here, also a superuser. So the function runs as its owner, and capture's admin
+ * cannot gain the writer's rights by replacing it.
+ */
 static char *read_facts(Oid schema)
 {
 	struct function f = find_function(schema, "native_facts", 0, NULL);
@@ -220,6 +246,7 @@ const struct facts *session_facts(void)
 	strlcpy(f.id, id, Min(sizeof(f.id), strcspn(id, " ") + 1));
 
 	cache.facts = f;
+	/* If an invalidation has arrived during read_facts(), the next call reads again. */
 	cache.generation = before;
 	cache.login = GetSessionUserId();
 	return &cache.facts;

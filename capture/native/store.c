@@ -5,9 +5,18 @@
 #include <access/sysattr.h>
 #include <catalog/index.h>
 #include <catalog/pg_am.h>
+#include <storage/lmgr.h>
 
 enum { COLUMNS_MAX = 14, KEYS_MAX = 2, INDEXES_MAX = 32 };
 
+StaticAssertDecl((int)CHANGE_COLUMNS == (int)COLUMNS_MAX,
+		 "treaty_at.change is the widest table");
+
+/*
+ * The column types of each table, followed by a 0. They must agree with its CREATE TABLE,
+ * and with the columns that an install adds later. If they do not, C never uses the
+ * table.
+ */
 static const struct {
 	const char *name;
 	Oid types[COLUMNS_MAX + 1];
@@ -36,7 +45,10 @@ static const struct {
 	[STORE_OVERRULED] = { "overruled", { TEXTOID, BOOLOID } },
 };
 
-/* `types` are those of the first keys. */
+/*
+ * The name of each index, and the types of its first keys. They must agree with its
+ * CREATE INDEX.
+ */
 static const struct {
 	enum store_table table;
 	const char *name;
@@ -75,8 +87,10 @@ static const struct {
 };
 
 /*
- * A table's indexes, with their expressions compiled. An invalidation only clears
- * `is_current`, because it can come during any lock. Only store_open() frees anything.
+ * What the session knows of each table: whether it is usable, and its indexes, with their
+ * predicates compiled. An invalidation can arrive whenever the server takes a lock, also
+ * in the middle of store_insert(). So it only clears `is_current`, and only store_open()
+ * frees anything.
  */
 static struct table_cache {
 	Oid oid, schema;
@@ -91,8 +105,10 @@ static struct table_cache {
 	} indexes[INDEXES_MAX];
 } tables[STORE_TABLES];
 
+/* InvalidOid for an index that is missing or not valid, or has other keys. */
 static Oid index_oids[STORE_INDEXES];
 
+/* The relcache callback. A `rel` of 0 means that any table may have changed. */
 static void on_table_change(Datum unused, Oid rel)
 {
 	for (int t = 0; t < STORE_TABLES; t++)
@@ -105,6 +121,12 @@ void store_init(void)
 	CacheRegisterRelcacheCallback(on_table_change, 0);
 }
 
+/*
+ * True if C may access the table without the executor. It must be a plain heap with
+ * exactly the expected columns, and have no rule or trigger that an INSERT in SQL would
+ * run. A dropped column counts as a difference, because it still has an element in every
+ * tuple, for which the callers' arrays have no room.
+ */
 static bool has_shape(enum store_table which, Relation table)
 {
 	const Oid *types = table_shapes[which].types;
@@ -116,13 +138,21 @@ static bool has_shape(enum store_table which, Relation table)
 	    columns->natts > COLUMNS_MAX || types[columns->natts])
 		return false;
 	for (int i = 0; i < columns->natts; i++)
-		if (TupleDescAttr(columns, i)->atttypid != types[i])
+		if (!types[i] ||
+		    TupleDescAttr(columns, i)->atttypid != types[i])
 			return false;
-	/* That trigger acts only on the rows of a restore. */
+	/*
+	 * The trigger "restored" acts only on rows that a restore or a subscription
+	 * inserts.
+	 */
 	return !triggers || (triggers->numtriggers == 1 &&
 			     !strcmp(triggers->triggers[0].tgname, "restored"));
 }
 
+/*
+ * If `index` is one of index_shapes[], is valid, and has the expected keys, notes its
+ * oid.
+ */
 static void note_searchable(enum store_table which, Relation index)
 {
 	for (int i = 0; i < STORE_INDEXES; i++) {
@@ -140,7 +170,12 @@ static void note_searchable(enum store_table which, Relation index)
 	}
 }
 
-/* It takes the indexes from the catalog, so it also fills one of a REINDEX CONCURRENTLY. */
+/*
+ * Caches every index of the table for store_insert(), and returns false if C cannot
+ * maintain one: it is no B-tree, or it is unique and C inserts into the table. The list
+ * comes from the catalog, so it also has an index that a DBA has added, or that REINDEX
+ * CONCURRENTLY is building.
+ */
 static bool learn_indexes(enum store_table which, Relation table)
 {
 	struct table_cache *t = &tables[which];
@@ -166,6 +201,10 @@ static bool learn_indexes(enum store_table which, Relation table)
 	return is_usual;
 }
 
+/*
+ * Rebuilds the table's cache entry. `is_current` is set first, so an invalidation that
+ * arrives meanwhile clears it, and the next store_open() starts again.
+ */
 static void learn_table(enum store_table which, Relation table)
 {
 	struct table_cache *t = &tables[which];
@@ -177,7 +216,8 @@ static void learn_table(enum store_table which, Relation table)
 						  ALLOCSET_SMALL_SIZES);
 	MemoryContextReset(t->memory);
 	t->oid = RelationGetRelid(table);
-	t->schema = InvalidOid; /* so an error below leaves nothing in use */
+	/* Until the last line sets it, store_open() distrusts the entry, also after an error. */
+	t->schema = InvalidOid;
 	t->is_current = true;
 	t->n_indexes = 0;
 	for (int i = 0; i < STORE_INDEXES; i++)
@@ -200,6 +240,7 @@ Relation store_open(enum store_table which, LOCKMODE mode)
 
 	if (!table)
 		return NULL;
+	/* Taking the lock may have invalidated the entry, so test it again. */
 	if (!t->is_current || t->oid != oid || t->schema != schema)
 		learn_table(which, table);
 	if (t->is_usual)
@@ -214,6 +255,45 @@ void store_close(Relation table)
 		table_close(table, NoLock);
 }
 
+/*
+ * Checks what the executor would ensure for an INSERT in SQL, and what capture relies on.
+ * No input can fail these checks; they turn a bug in a caller into an error instead of
+ * damage:
+ *
+ *  - With the cached indexes of another table, the row's entries would go into wrong
+ *    indexes.
+ *  - Without the table's lock, a CREATE INDEX could miss the row.
+ *  - The server and search_next()'s callers read NOT NULL columns without a test.
+ *  - No phase two would ever undo or release a row without an xid. The xid is the first
+ *    column of treaty_at.branch too.
+ */
+static void require_valid_row(enum store_table which, Relation table,
+			      const Datum *values, const bool *nulls)
+{
+	const char *name = RelationGetRelationName(table);
+	TupleDesc columns = RelationGetDescr(table);
+
+	if (which > STORE_FORMER || !tables[which].is_usual ||
+	    tables[which].oid != RelationGetRelid(table))
+		elog(ERROR, "treaty_native: cannot maintain the indexes of %s",
+		     name);
+	if (!CheckRelationLockedByMe(table, RowExclusiveLock, true))
+		elog(ERROR, "treaty_native: %s is not locked for writing",
+		     name);
+	for (int i = 0; i < columns->natts; i++)
+		if (nulls[i] && TupleDescAttr(columns, i)->attnotnull)
+			elog(ERROR, "treaty_native: column %d of %s is NULL",
+			     i + 1, name);
+	if (which != STORE_FORMER && text_is(values[CHANGE_XID], ""))
+		elog(ERROR, "treaty_native: a row of %s has no xid", name);
+}
+
+/*
+ * Does what the executor does for a plain INSERT: it writes the heap tuple, and then an
+ * entry into each index whose predicate the row passes. learn_indexes() has made sure
+ * that no index is unique, so nothing can conflict. Both writes go into the WAL as usual,
+ * and roll back with the transaction or savepoint.
+ */
 void store_insert(enum store_table which, Relation table, const Datum *values,
 		  const bool *nulls)
 {
@@ -222,6 +302,7 @@ void store_insert(enum store_table which, Relation table, const Datum *values,
 	ExprContext *context = GetPerTupleExprContext(t->estate);
 	int n_columns = RelationGetDescr(table)->natts;
 
+	require_valid_row(which, table, values, nulls);
 	memcpy(slot->tts_values, values, n_columns * sizeof(*values));
 	memcpy(slot->tts_isnull, nulls, n_columns * sizeof(*nulls));
 	ExecStoreVirtualTuple(slot);
@@ -236,7 +317,10 @@ void store_insert(enum store_table which, Relation table, const Datum *values,
 		if (!ExecQual(t->indexes[i].predicate, context))
 			continue;
 		index = index_open(t->indexes[i].oid, RowExclusiveLock);
-		/* A change of this flag invalidates only the index, and so not our cache. */
+		/*
+		 * A concurrent build changes indisready. That invalidates only the index,
+		 * and not the table's cache entry, so read the flag each time.
+		 */
 		if (index->rd_index->indisready) {
 			FormIndexDatum(t->indexes[i].info, slot, t->estate,
 				       keys, key_nulls);
@@ -277,6 +361,7 @@ bool search_begin(struct search *s, enum store_index index, Snapshot snapshot,
 	return true;
 }
 
+/* The equality function for a key of index_shapes[] that search_equal() is used on. */
 static RegProcedure equality_of(Oid type)
 {
 	switch (type) {

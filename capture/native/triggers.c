@@ -8,16 +8,26 @@
 #include <commands/trigger.h>
 #include <pgstat.h>
 
-/* PL/pgSQL keeps 100. Only a probe needs them, and the hook seldom calls for one. */
+/*
+ * Limits on the old row versions that one local transaction stores in treaty_at.former;
+ * beyond them it stores a mark for the table. They need not equal keep_former()'s 100
+ * rows of 8192 bytes, because a mark only makes a probe wider. Only probes read those
+ * rows, and the executor hook seldom needs a probe.
+ */
 enum { FORMER_IMAGES_MAX = 4, FORMER_SIZE_MAX = 2000, FORMER_MARKS_MAX = 16 };
 
-enum { RESERVED_MAX = 32 }; /* as in reserve_values() */
+/* The most new values that a local transaction locks. Keep it equal to reserve_values(). */
+enum { RESERVED_MAX = 32 };
 
-/* One trigger of one statement. */
+StaticAssertDecl(CHANGE_TAG + TAGS_MAX == CHANGE_COLUMNS,
+		 "treaty_at.change has a column for each tag");
+
+/* The state of one trigger during one statement, in its fn_extra. */
 struct attached {
-	FmgrInfo definition; /* looked up at the first handover */
-	bool has_looked;
-	struct rules *rules;
+	/* The trigger's PL/pgSQL function. The first hand_over() looks it up. */
+	FmgrInfo definition;
+	bool has_looked;     /* for `rules` */
+	struct rules *rules; /* NULL if PL/pgSQL must serve the table */
 };
 
 /* What this local transaction has stored in treaty_at.former. */
@@ -26,6 +36,7 @@ static struct {
 	Oid marks[FORMER_MARKS_MAX];
 } former;
 
+/* The values that reserve_value() has locked in this local transaction. */
 static int n_reserved;
 
 static void on_transaction_event(XactEvent event, void *unused)
@@ -33,7 +44,10 @@ static void on_transaction_event(XactEvent event, void *unused)
 	former.n_images = former.n_marks = n_reserved = 0;
 }
 
-/* A mark may be gone, and a second one is harmless. */
+/*
+ * A rollback to a savepoint may have removed a table's mark. So forget all marks; a
+ * second mark for a table is harmless.
+ */
 static void on_savepoint_event(SubXactEvent event, SubTransactionId own,
 			       SubTransactionId parent, void *unused)
 {
@@ -47,6 +61,12 @@ void triggers_init(void)
 	RegisterSubXactCallback(on_savepoint_event, NULL);
 }
 
+/*
+ * Calls the trigger's PL/pgSQL function for the current event, as the executor would have
+ * without the library. If that raises a conflict, the application's function around the
+ * statement may catch it. So the error is saved, and the executor hook raises it again
+ * when the client's statement ends.
+ */
 static Datum hand_over(FunctionCallInfo fcinfo)
 {
 	struct attached *a = fcinfo->flinfo->fn_extra;
@@ -78,6 +98,10 @@ static Datum hand_over(FunctionCallInfo fcinfo)
 	return result;
 }
 
+/*
+ * False if the extension is switched off, or while a drain or a switch of capture needs
+ * PL/pgSQL's checks.
+ */
 static bool is_usual_install(void)
 {
 	const struct facts *facts = session_facts();
@@ -85,7 +109,11 @@ static bool is_usual_install(void)
 	return facts->is_native && facts->is_steady;
 }
 
-/* The table's rules, or NULL unless the session is in the usual state. */
+/*
+ * The table's lock rules, or NULL if PL/pgSQL must serve this event. C needs rules that
+ * know every unique index, and a branch that is still open. In any other state of
+ * treaty.branch, the write comes after the seal, or belongs to a rollback.
+ */
 static const struct rules *usual_rules(FunctionCallInfo fcinfo)
 {
 	const TriggerData *event = (TriggerData *)fcinfo->context;
@@ -106,7 +134,11 @@ static const struct rules *usual_rules(FunctionCallInfo fcinfo)
 	return !*state || !strcmp(state, "written") ? a->rules : NULL;
 }
 
-/* One write of a row. `old` or `new` may be NULL. */
+/*
+ * One write of a row. `old` is NULL for an INSERT, and `new` for a DELETE. `me` is the
+ * session's xid, or "" outside global transactions. No rival may have one of the locks in
+ * `needs`. The change keeps those in `holds`, beside its row's own lock, until phase two.
+ */
 struct write {
 	const struct rules *rules;
 	const char *me;
@@ -116,7 +148,21 @@ struct write {
 	int64 needs[RULES_MAX + 1], holds[RULES_MAX];
 };
 
-/* False if the write has a lock that only PL/pgSQL can compute, or that needs a claim. */
+/*
+ * Fills in the locks that the write needs and holds, as the generated row trigger does
+ * from lock_rules(). An UPDATE or DELETE needs the old row's lock. A rule applies if its
+ * row exists and, for an UPDATE, if one of its columns has changed. A lock of a NULL
+ * value does not exist. A write without an xid only needs locks, and holds none.
+ *
+ * Returns false if PL/pgSQL must serve the write:
+ *
+ *  - A global DELETE, or a global UPDATE of a unique column, frees a value. That takes an
+ *    odd lock, with a claim that shows it to old snapshots, and C adds no claims. The
+ *    same goes for any other odd lock that the write would hold.
+ *  - The image of a table with generated columns leaves those out, and C makes only whole
+ *    images.
+ *  - The lock of an expression or of a deferrable constraint has no description for C.
+ */
 static bool compute_locks(struct write *w)
 {
 	const struct rules *r = w->rules;
@@ -152,7 +198,12 @@ static bool compute_locks(struct write *w)
 	return true;
 }
 
-/* SnapshotSelf shows every commit so far, as a new snapshot would. */
+/*
+ * True if no other global transaction has a lock that the write needs. This runs after
+ * the server has locked the row and checked its constraints, which has waited for any
+ * holder's local commit. SnapshotSelf shows every commit so far, as a new snapshot would,
+ * so that holder's lock is visible. Section 3 of capture/README.md has the argument.
+ */
 static bool are_locks_free(const struct write *w)
 {
 	bool is_free = true;
@@ -169,6 +220,10 @@ static bool are_locks_free(const struct write *w)
 	return is_free;
 }
 
+/*
+ * True if the write replaces a row that a concurrent probe may need, and its table has no
+ * mark yet. A mark stands for all old rows of its table.
+ */
 static bool needs_former_row(const struct write *w)
 {
 	if (!w->old || !session_facts()->keeps_former_rows)
@@ -179,7 +234,12 @@ static bool needs_former_row(const struct write *w)
 	return true;
 }
 
-/* As keep_former(). */
+/*
+ * Stores the old version of the row in treaty_at.former, as treaty_at.keep_former() does.
+ * A probe narrows a join by the rows that the statement may have seen, so it needs those
+ * that have been replaced meanwhile. For a large row, or after a few rows, it stores a
+ * mark: a row without an image, which a probe takes to match everything.
+ */
 static void store_former(const struct write *w, Relation table, HeapTuple old)
 {
 	bool is_mark = former.n_images >= FORMER_IMAGES_MAX ||
@@ -200,7 +260,12 @@ static void store_former(const struct write *w, Relation table, HeapTuple old)
 	former.marks[former.n_marks++] = w->rel;
 }
 
-/* As tags_sql(), for a write with a new row. */
+/*
+ * Fills in the change's layout and tags, by which a read finds it without a key. Keep it
+ * equal to treaty_at.tags_sql(). A column's tag is the hash of its value, or NULL if
+ * neither row has a value. If an UPDATE replaces one value with another, the tag is the
+ * layout itself, which every search for that column also looks up.
+ */
 static void put_tags(const struct write *w, Datum *values, bool *nulls)
 {
 	const struct rules *r = w->rules;
@@ -228,12 +293,27 @@ static void put_tags(const struct write *w, Datum *values, bool *nulls)
 	}
 }
 
-/* As store_change(), for an INSERT, or an UPDATE that leaves the key alone. */
+/*
+ * Stores the undo record of an INSERT, or of an UPDATE that leaves the key alone. Keep it
+ * equal to treaty_at.store_change(). The first row has the images and the row's own lock.
+ * Each further lock gets a row with the keys, and without images. `new` is the new tuple,
+ * whose ctid helps a rollback to find it.
+ */
 static void store_change(const struct write *w, Relation table, HeapTuple new)
 {
 	Datum v[CHANGE_COLUMNS] = { 0 };
 	bool nulls[CHANGE_COLUMNS] = { 0 };
 	int64 row_lock = 0;
+
+	/*
+	 * compute_locks() leaves both cases to PL/pgSQL. Stored here, the first would give a
+	 * rollback a wrong old key, and the second would lack its claim.
+	 */
+	if (w->old && columns_differ(&w->rules->key, w->old, w->new))
+		elog(ERROR, "treaty_native: cannot store a change of a key");
+	for (int i = 0; i < w->n_holds; i++)
+		if (w->holds[i] & 1)
+			elog(ERROR, "treaty_native: cannot store an odd lock");
 
 	nulls[CHANGE_LOCK] =
 		!lock_compute(&w->rules->row_lock, w->new, &row_lock);
@@ -263,7 +343,10 @@ static void store_change(const struct write *w, Relation table, HeapTuple new)
 	}
 }
 
-/* False if it has stored nothing. */
+/*
+ * Stores what the write needs: its change if it has an xid, and its old row if reads
+ * wait. Returns false, with nothing stored, if PL/pgSQL must do that.
+ */
 static bool store_write(const struct write *w, const TriggerData *event)
 {
 	bool is_global = *w->me, keeps_former = needs_former_row(w), can_store;
@@ -274,7 +357,10 @@ static bool store_write(const struct write *w, const TriggerData *event)
 	changes = is_global ? store_open(STORE_CHANGE, RowExclusiveLock) : NULL;
 	former_rows = keeps_former ? store_open(STORE_FORMER, RowExclusiveLock)
 				   : NULL;
-	/* The lock may have brought the news of a drain; see drain_blockers(). */
+	/*
+	 * Ask for the facts again, after the table's lock. So either this writer sees a
+	 * drain, or the drain sees this lock; see treaty_at.drain_blockers().
+	 */
 	can_store = (changes || !is_global) && (former_rows || !keeps_former) &&
 		    is_usual_install();
 	if (can_store) {
@@ -295,6 +381,10 @@ static bool store_write(const struct write *w, const TriggerData *event)
 	return can_store;
 }
 
+/*
+ * True if the session may be strict, so that PL/pgSQL must decide whether to refuse a
+ * write without an xid.
+ */
 static bool may_be_strict(void)
 {
 	const char *strict = setting_value("treaty.strict");
@@ -303,6 +393,12 @@ static bool may_be_strict(void)
 		       : session_facts()->is_enforced;
 }
 
+/*
+ * The fast path of the row trigger, which fires after each INSERT, UPDATE and DELETE. It
+ * computes the write's locks, checks that no rival has one, and stores the change. Only
+ * the last step writes, and only if it can finish. So after any failed step, the PL/pgSQL
+ * trigger starts from a clean state, and does the waiting or the refusing.
+ */
 static Datum after_row(PG_FUNCTION_ARGS)
 {
 	const TriggerData *event = (TriggerData *)fcinfo->context;
@@ -329,7 +425,10 @@ static Datum after_row(PG_FUNCTION_ARGS)
 	return hand_over(fcinfo);
 }
 
-/* Whether the table, which is no partition, has a note of leave_note(). */
+/*
+ * True if PL/pgSQL has left a note on an inserted row of this table, which its next
+ * trigger must check; see treaty_at.leave_note(). The table is no partition.
+ */
 static bool has_note(Relation table)
 {
 	char name[32] = "treaty.insert_";
@@ -338,6 +437,11 @@ static bool has_note(Relation table)
 	return *setting_value(name);
 }
 
+/*
+ * True if the unique index has a committed or own row with the new row's key. It also
+ * returns true in doubt: for an expression, or for a NULL in an index with NULLS NOT
+ * DISTINCT.
+ */
 static bool may_have_duplicate(Relation table, Relation index,
 			       const TupleTableSlot *row)
 {
@@ -371,7 +475,10 @@ static bool may_have_duplicate(Relation table, Relation index,
 	return is_found;
 }
 
-/* The lock that a new value of the index needs, or NULL if only PL/pgSQL can compute it. */
+/*
+ * The `freed` lock that a new value of this unique index needs: the odd lock over exactly
+ * the index's columns. NULL if only PL/pgSQL can compute it.
+ */
 static const struct lock *freed_lock_of(const struct rules *r, Relation index)
 {
 	const FormData_pg_index *form = index->rd_index;
@@ -393,7 +500,13 @@ static const struct lock *freed_lock_of(const struct rules *r, Relation index)
 	return NULL;
 }
 
-/* As reserve_values(), for one index. False if that function must do it. */
+/*
+ * Locks the row's value in one unique index until the local transaction ends, as
+ * treaty_at.reserve_values() does. Two INSERTs of one value thus take turns, and the
+ * second one's search sees the first one's row. The advisory lock's second key must equal
+ * that function's: the high half of the `freed` lock. Returns false if PL/pgSQL must take
+ * the lock.
+ */
 static bool reserve_value(const struct rules *r, Relation index,
 			  const TupleTableSlot *row)
 {
@@ -412,6 +525,10 @@ static bool reserve_value(const struct rules *r, Relation index,
 	return freed != NULL;
 }
 
+/*
+ * True if the new row may collide with an existing one in any unique index. Each value is
+ * reserved before its search, so that no other INSERT of it is still open then.
+ */
 static bool may_have_duplicates(const struct rules *r, Relation table,
 				const TupleTableSlot *row)
 {
@@ -431,7 +548,11 @@ static bool may_have_duplicates(const struct rules *r, Relation table,
 	return is_found;
 }
 
-/* Whether await_removed_keys() could find a change. */
+/*
+ * True if treaty_at.await_removed_keys() could find a holder to wait for. That is one
+ * which has deleted or changed a key that the new row uses, such as that of its parent.
+ * The search is by the keys' hashes in all tables, so it can only err towards true.
+ */
 static bool may_lack_keys(const struct rules *r, const TupleTableSlot *row)
 {
 	int level = literal_fix_settings(r), n_keys = 0;
@@ -461,7 +582,15 @@ static bool may_lack_keys(const struct rules *r, const TupleTableSlot *row)
 	return is_found;
 }
 
-/* Without ON CONFLICT the statement skips no row, so it needs no note. */
+/*
+ * The fast path of the trigger before each inserted row. An INSERT must not fail on an
+ * undecided duplicate, or for a parent whose removal is undecided, and no trigger fires
+ * after such a failure. So this trigger looks first. If it finds neither, the row goes in
+ * as it is; otherwise PL/pgSQL waits for the holders.
+ *
+ * It serves only statements without ON CONFLICT. Those skip no row, so they need no note
+ * for after_inserts().
+ */
 static Datum before_insert(PG_FUNCTION_ARGS)
 {
 	const TriggerData *event = (TriggerData *)fcinfo->context;
@@ -480,6 +609,10 @@ static Datum before_insert(PG_FUNCTION_ARGS)
 	return PointerGetDatum(event->tg_trigtuple);
 }
 
+/*
+ * The fast path of the trigger after an INSERT statement. There is nothing to do if no
+ * row has left a note, and if the executor hook makes the statement's routines wait.
+ */
 static Datum after_inserts(PG_FUNCTION_ARGS)
 {
 	const TriggerData *event = (TriggerData *)fcinfo->context;
@@ -489,6 +622,10 @@ static Datum after_inserts(PG_FUNCTION_ARGS)
 	return PointerGetDatum(NULL);
 }
 
+/*
+ * The C function for one of capture's triggers, or NULL. The names must equal those that
+ * capture's CREATE TRIGGER statements give.
+ */
 static PGFunction function_for(const Trigger *trigger, bool is_plain_insert)
 {
 	int16 type = trigger->tgtype;
@@ -507,6 +644,11 @@ static PGFunction function_for(const Trigger *trigger, bool is_plain_insert)
 							  : after_inserts;
 }
 
+/*
+ * Puts C in front of capture's triggers on one table. The executor fills only an entry
+ * whose fn_oid is 0, so it keeps ours. Anybody can give a trigger one of capture's names,
+ * so its function must also be in capture's schema.
+ */
 static void attach_table(ResultRelInfo *target, bool is_plain_insert)
 {
 	for (int i = 0; i < target->ri_TrigDesc->numtriggers; i++) {
@@ -533,7 +675,10 @@ void triggers_attach(ModifyTableState *node)
 	bool is_plain_insert = plan->operation == CMD_INSERT &&
 			       plan->onConflictAction == ONCONFLICT_NONE;
 
-	/* An old snapshot needs the probes of claims. */
+	/*
+	 * Under an old snapshot, a writer must also probe the claims, which only PL/pgSQL
+	 * does.
+	 */
 	if (IsolationUsesXactSnapshot())
 		return;
 	for (int i = 0; i < node->mt_nrels; i++) {

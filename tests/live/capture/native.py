@@ -147,6 +147,16 @@ def test_a_server_whose_library_is_gone_goes_on(w):
     db.stop()
 
 
+def test_a_table_of_capture_with_a_dropped_column_is_left_to_plpgsql(w):
+    """Each tuple still has a field for that column, for which the library's arrays have no room."""
+    db = w.database(SCHEMA, "--native-library", own_library(w))
+    for table in "branch", "former", "server":
+        db.root.sql(f"ALTER TABLE treaty_at.{table} " + ", ".join(f"ADD c{i} text" for i in range(5)))
+        db.root.sql(f"ALTER TABLE treaty_at.{table} " + ", ".join(f"DROP c{i}" for i in range(5)))
+        check_protects(db)
+    db.stop()
+
+
 def test_the_library_moves_while_a_session_has_it(w):
     first, second = own_library(w), own_library(w)
     db = w.database(SCHEMA, "--native-library", first)

@@ -55,6 +55,7 @@ $$;
 
 -- Whether the session's reads wait while it has no treaty.reads. A client that can probe `inherits`
 -- the database's choice, and sets treaty.inherits before it joins. A client in plain SQL does not.
+-- native/join.c has this rule in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.waits_by_default(inherits boolean) RETURNS boolean
 LANGUAGE sql STABLE AS $$
   SELECT treaty_at.keeps_former_rows() AND (inherits IS TRUE OR treaty_at.is_enforced())

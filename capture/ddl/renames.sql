@@ -102,6 +102,7 @@ BEGIN
 END $$;
 
 -- The seal's check of one table that the branch has written.
+-- native/seal.c has the usual case in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.check_renames(me text, rel regclass) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE

@@ -18,12 +18,14 @@ END $$;
 
 -- The client sets treaty.deadlocks before it joins. With 'basic' it reports a victim's cancel as a
 -- conflict. With 'full' it also relies on the detector. A client in plain SQL sets nothing.
+-- native/join.c has this rule in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.client_kind() RETURNS int LANGUAGE sql STABLE AS $$
   SELECT CASE pg_catalog.current_setting('treaty.deadlocks', true)
            WHEN 'basic' THEN 1 WHEN 'full' THEN 2 ELSE 0 END
 $$;
 
 -- An xid's number, or NULL if it has none that fits.
+-- native/join.c has this rule in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.number_of(xid text) RETURNS bigint LANGUAGE sql IMMUTABLE AS $$
   SELECT CASE
     WHEN pg_catalog.rtrim(xid, '0123456789') NOT LIKE '%:' OR xid LIKE '%:' THEN NULL

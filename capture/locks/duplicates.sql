@@ -242,6 +242,7 @@ END $$;
 -- Waits until no other local transaction is inserting one of these values, and keeps later ones out. Returns
 -- whether a search with the snapshot `seen` may be outdated. The server's table of locks is small, so a local
 -- transaction does this only for its first values.
+-- native/triggers.c takes the same locks in C, with the same limit. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.reserve_values(rel regclass, locks bigint[], seen text) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -318,6 +319,7 @@ BEGIN
 END $$;
 
 -- The body of a table's BEFORE INSERT trigger.
+-- native/triggers.c has the usual case in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.insert_trigger_source(rel regclass) RETURNS text
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -488,6 +490,7 @@ END $$;
 -- Row-level security hides such a lock from the admin, who must then wait for all holders. So these
 -- tables also call this function AFTER UPDATE. DO UPDATE fires that trigger first, and DO NOTHING
 -- never does.
+-- native/triggers.c has the usual case in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.on_inserted() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 SET row_security = off AS $$

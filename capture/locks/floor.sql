@@ -29,6 +29,7 @@ LANGUAGE sql IMMUTABLE AS $$ SELECT local_xact::text::bigint $$;
 
 -- The floor, unless there is none that counts. With enable_seqscan off, the scan ends at the newest
 -- row, before the dead ones.
+-- native/rivals.c has this rule in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.current_floor()
 RETURNS TABLE (since bigint, running bigint[], holding jsonb, writer xid, epoch bigint)
 LANGUAGE sql STABLE AS $$
@@ -40,6 +41,7 @@ $$;
 
 -- Replaces the floor. The caller has listing_lock(). It is one statement, so that one snapshot gives
 -- the rows, the running transactions, and the voiding rows that it deletes.
+-- native/rivals.c reads the row in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.raise_floor(new_epoch bigint) RETURNS void
 LANGUAGE plpgsql SET jit = off AS $$
 BEGIN
@@ -92,6 +94,7 @@ RETURNS TABLE (xid text, rel regclass, lock bigint, new_key text, old_image text
 $$;
 
 -- No local transaction before this one has a change in the table. Both arrays are sorted.
+-- native/rivals.c has this rule in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.oldest_xact(target oid) RETURNS SETOF xid8 LANGUAGE sql STABLE AS $$
   SELECT coalesce((
     SELECT least(f.since, f.running[1], pg_catalog.btrim(pg_catalog.split_part(f.holding ->> target::text, ',', 1), '{}')::bigint)

@@ -22,6 +22,7 @@ BEGIN
 END $$;
 
 -- A condition: an UPDATE has changed the bytes of one of these columns.
+-- native/rules.c has this rule in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.changed_sql(columns name[]) RETURNS text
 LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
@@ -101,6 +102,7 @@ END $$;
 
 -- The lock of some values. Its name is the purpose, the table or its partition root, and the
 -- columns' `names`. A lock is `odd` if an old snapshot could miss it; see has_claim().
+-- native/rules.c computes the same hash in C. Change both; tests/live/capture/twins.py compares them.
 CREATE OR REPLACE FUNCTION treaty_at.lock_sql(purpose text, rel regclass, names text,
                                               "values" text[], odd boolean)
 RETURNS text LANGUAGE plpgsql STABLE SET quote_all_identifiers = off AS $$

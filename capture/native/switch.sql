@@ -57,6 +57,7 @@ CREATE OR REPLACE FUNCTION treaty_at.is_native() RETURNS boolean LANGUAGE sql AS
                   treaty_at.load_native()) = treaty_at.version()::text END
 $$;
 
+-- native/session.c has this rule in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.is_hooked() RETURNS boolean LANGUAGE sql STABLE AS $$
   SELECT coalesce(nullif(pg_catalog.current_setting('treaty.hooked', true), '')
                   = coalesce(nullif(pg_catalog.current_setting('treaty.xid', true), ''), 'outside'), false)

@@ -143,6 +143,7 @@ END $$;
 
 -- False if check_locked_tables() would find nothing. That function copies the server's whole lock
 -- table, so most commits ask the session's own row counters instead.
+-- native/seal.c has this rule in C, with the same minute. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.may_have_escaped() RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
   -- A standby writes nothing, and cannot read an unlogged table.

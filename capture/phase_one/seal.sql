@@ -9,6 +9,7 @@ BEGIN
 END $$;
 
 -- Refuses a branch for its size or its moment.
+-- native/seal.c has these limits in C, with the same 256 MiB. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.check_branch(me text, n_rows bigint, rows_max bigint,
                                                   n_bytes bigint) RETURNS void
 LANGUAGE plpgsql AS $$
@@ -125,6 +126,7 @@ BEGIN
 END $$;
 
 -- Whether the caller may see the keys of a table's rows.
+-- native/seal.c has this rule in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.may_see_keys(rel regclass) RETURNS boolean
 LANGUAGE sql STABLE AS $$
   SELECT has_table_privilege(treaty_at.caller(), 'treaty_at.change'::regclass, 'SELECT')
@@ -137,6 +139,8 @@ $$;
 -- before it commits. The first `keys_max` changes get a row each, and the rest are counted.
 -- The verb is LOCK if and only if the branch has changed nothing, and only keeps locks.
 -- `sealed` is the caller's promise to register; on_commit() cannot make it.
+-- native/seal.c has the usual case in C, with the same 2048 bytes. Change both;
+-- tests/live/capture/twins.py compares them.
 CREATE OR REPLACE FUNCTION treaty_at.close_branch(me text, rows_max bigint, keys_max bigint,
                                                   sealed boolean)
 RETURNS TABLE (schema_name text, table_name text, verb text, row_count bigint, key text)

@@ -219,6 +219,7 @@ END $$;
 -- the caller knows of no DDL, so the trigger of an earlier version has the same locks and images.
 -- It leaves a table alone if the admin lacks its owner's rights. It runs as the admin, who must
 -- own the functions, whoever runs the install.
+-- native/triggers.c and native/rules.h know the triggers by their names. Change all three.
 CREATE OR REPLACE FUNCTION treaty_at.update_triggers(rel regclass, upgrading boolean)
 RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 SET quote_all_identifiers = off SET DateStyle = 'ISO, YMD' SET IntervalStyle = postgres

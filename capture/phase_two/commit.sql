@@ -2,6 +2,7 @@
 -- This file has the commit and the operators' functions, and phase_two/undo.sql the rollback.
 
 -- Waits for a branch that is registered and has not committed yet.
+-- native/release.c has this rule in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.await_branches(me text) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
   ignored text := set_config('treaty.outside', 'off', true); -- or the extension makes the undo wait for itself
@@ -119,6 +120,7 @@ BEGIN
 END $$;
 
 -- Commits a transaction: its rows stay, and its images and locks go. A rollback ends with this too.
+-- native/release.c has the usual case in C. Change both; tests/live/capture/twins.py compares them.
 CREATE OR REPLACE FUNCTION treaty_at.release(me text, lazily boolean DEFAULT false) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
 SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan AS $$

@@ -91,6 +91,7 @@ $$;
 -- The row trigger calls this for each UPDATE and DELETE, also outside global transactions. A large
 -- row and a bulk write leave only a mark, which widens the joins that run at that moment.
 -- While the parser serves the database, no read probes.
+-- native/triggers.c does this in C, with lower limits, which need not agree.
 CREATE OR REPLACE FUNCTION treaty_at.keep_former(rel regclass, old_row record) RETURNS boolean
 LANGUAGE plpgsql AS $$
 BEGIN

@@ -62,6 +62,7 @@ BEGIN
   PERFORM treaty_at.store_kept_lock(me, target, need, key, exclusive_at);
 END $$;
 
+-- native/locks.c has the usual case in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.store_kept_lock(me text, target regclass, need bigint, key text, exclusive_at tid)
 RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -251,6 +252,7 @@ END $$;
 
 -- For the seal: drops the kept locks of the rows that the local transaction has also written, and gives
 -- the others their claims. Returns how many rows of each table have one left.
+-- native/seal.c has the usual case in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.seal_kept_locks(me text) RETURNS TABLE (target regclass, n bigint)
 LANGUAGE plpgsql AS $$
 DECLARE

@@ -202,6 +202,7 @@ BEGIN
 END $$;
 
 -- Call it after a locking read; `key_share` says that the read was FOR KEY SHARE.
+-- native/locks.c has the usual case in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.wait_for_locked_rows(key_share boolean DEFAULT false)
 RETURNS void LANGUAGE plpgsql AS $$
 BEGIN

@@ -6,6 +6,7 @@
 --   treaty.outside_of  the global transaction that the code belongs to, for which no read waits
 
 -- `own` is that xid, or ''. Returns whether the extension's hook serves the statements.
+-- native/join.c has the usual case in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.enter_outside(own text, plain_reads boolean) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE

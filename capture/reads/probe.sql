@@ -1,6 +1,7 @@
 -- Turns a statement's plan into its probe: a query for the holders whose images fit one of the
 -- plan's scans. The admin only writes that query; the caller runs it, with its own rights.
 
+-- native/conditions.c has this rule in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.may_read_images(rel regclass) RETURNS boolean
 LANGUAGE sql STABLE AS $$
   SELECT treaty_at.may_read(rel)
@@ -212,6 +213,7 @@ BEGIN
 END $$;
 
 -- A search by key tells that such a row exists, as an INSERT of that key would.
+-- native/conditions.c has this rule in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.may_seek_keys(rel regclass) RETURNS boolean
 LANGUAGE sql STABLE AS $$
   SELECT pg_catalog.has_table_privilege(treaty_at.caller(), rel, 'INSERT')
@@ -233,6 +235,7 @@ $$;
 -- The images that other transactions have undecided in a table, perhaps only for these primary
 -- keys, or have undone since treaty.seen. Those that keep_branches() has stored since have their branch
 -- as the holder. Images are NULL for a caller that may not read every row.
+-- native/rivals.c has this rule in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.rival_images(target oid, keys text[])
 RETURNS TABLE (holder text, lock bigint, image text)
 LANGUAGE plpgsql STABLE SECURITY DEFINER ROWS 5 SET search_path = pg_catalog, pg_temp

@@ -234,6 +234,7 @@ END $$;
 
 -- Marks the local transaction before such a conflict. Unlike a setting, a sequence's currval() outlives the
 -- handler's subtransaction.
+-- native/session.c exempts the same conflicts in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.note_conflict() RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
   IF (treaty_at.current_xid() <> '' OR treaty_at.is_behind_barrier())

@@ -25,11 +25,13 @@ BEGIN
               ELSE hashtextextended(concat(treaty_at.names_of(rel), columns) COLLATE "C", 0) | 1 END;
 END $$;
 
+-- native/rules.c has this rule in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.tag_of(value text, layout bigint) RETURNS bigint LANGUAGE sql IMMUTABLE AS $$
   SELECT pg_catalog.hashtextextended(value COLLATE pg_catalog."C", layout)
 $$;
 
 -- For the row trigger: an array of the layout and the tags. A NULL equals nothing, and so has no tag.
+-- native/triggers.c has this rule in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.tags_sql(rel regclass) RETURNS text LANGUAGE plpgsql STABLE AS $$
 DECLARE
   tag CONSTANT text := $sql$,

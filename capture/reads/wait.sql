@@ -11,6 +11,7 @@
 --   treaty.seen     a snapshot from before the statement, and treaty.seen_at its time
 
 -- Whether this local transaction's statements wait. Fails if they should, and cannot.
+-- native/hook.c has this rule in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.reads_wait() RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
@@ -378,6 +379,7 @@ END $$;
 
 -- Waits for the holders that have removed one of those keys, so that the INSERT does not fail for
 -- a row that comes back.
+-- native/triggers.c has the usual case in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.await_removed_keys(target regclass, keys text[]) RETURNS boolean
 LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET enable_seqscan = off
 SET enable_bitmapscan = off SET max_parallel_workers_per_gather = 0 AS $$

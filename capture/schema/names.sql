@@ -18,6 +18,7 @@
 -- Unless its comment says otherwise, the second key is hashtext() of an xid.
 
 -- Shared by each session that has joined the global transaction.
+-- JOIN_LOCK in native/branch.h must be the same key.
 CREATE OR REPLACE FUNCTION treaty_at.join_lock() RETURNS int
 LANGUAGE sql IMMUTABLE AS $$ SELECT 7090 $$;
 
@@ -26,6 +27,7 @@ CREATE OR REPLACE FUNCTION treaty_at.undo_lock() RETURNS int
 LANGUAGE sql IMMUTABLE AS $$ SELECT 7091 $$;
 
 -- Shared from a seal to the local commit. Phase two takes it exclusively.
+-- SEAL_LOCK in native/branch.h must be the same key.
 CREATE OR REPLACE FUNCTION treaty_at.seal_lock() RETURNS int
 LANGUAGE sql IMMUTABLE AS $$ SELECT 7092 $$;
 
@@ -47,6 +49,7 @@ CREATE OR REPLACE FUNCTION treaty_at.awaited_row_lock(half int) RETURNS int
 LANGUAGE sql IMMUTABLE AS $$ SELECT 7097 + half $$;
 
 -- Held by a rename, and shared from a seal to the local commit. The second key is the table's oid.
+-- RENAME_LOCK in native/branch.h must be the same key.
 CREATE OR REPLACE FUNCTION treaty_at.rename_lock() RETURNS int
 LANGUAGE sql IMMUTABLE AS $$ SELECT 7096 $$;
 
@@ -55,15 +58,18 @@ CREATE OR REPLACE FUNCTION treaty_at.generator_lock() RETURNS int
 LANGUAGE sql IMMUTABLE AS $$ SELECT 7099 $$;
 
 -- Shared by each local transaction whose statements wait without an xid. The second key is the minute_of() its start.
+-- OUTSIDE_LOCK in native/branch.h must be the same key.
 CREATE OR REPLACE FUNCTION treaty_at.outside_lock() RETURNS int
 LANGUAGE sql IMMUTABLE AS $$ SELECT 7100 $$;
 
+-- native/join.c has this rule in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.minute_of(moment timestamptz) RETURNS int LANGUAGE sql STABLE AS $$
   SELECT pg_catalog.floor(pg_catalog.date_part('epoch', moment) / 60)::int
 $$;
 
 -- Shared by each session that has joined. The second key is the low (0) or high (1) half of the
 -- xid's number. To the high half's first key, the session adds its client_kind().
+-- NUMBER_LOCK in native/branch.h must be the same key.
 CREATE OR REPLACE FUNCTION treaty_at.number_lock(half int) RETURNS int
 LANGUAGE sql IMMUTABLE AS $$ SELECT 7110 + half $$;
 
@@ -76,6 +82,7 @@ CREATE OR REPLACE FUNCTION treaty_at.victim_lock(has_ended boolean) RETURNS int
 LANGUAGE sql IMMUTABLE AS $$ SELECT 7115 + has_ended::int $$;
 
 -- Held by each session that is inserting a unique value. The second key is the high half of its `freed` lock.
+-- NEW_VALUE_LOCK in native/branch.h must be the same key.
 CREATE OR REPLACE FUNCTION treaty_at.new_value_lock() RETURNS int
 LANGUAGE sql IMMUTABLE AS $$ SELECT 7117 $$;
 
@@ -96,6 +103,7 @@ CREATE OR REPLACE FUNCTION treaty_at.is_behind_barrier() RETURNS boolean LANGUAG
 $$;
 
 -- The global transaction for whose changes no read of this session waits, or ''.
+-- native/session.c has this rule in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.own_xid() RETURNS text LANGUAGE sql STABLE AS $$
   SELECT coalesce(nullif(pg_catalog.current_setting('treaty.xid', true), ''),
                   pg_catalog.current_setting('treaty.outside_of', true), '')
@@ -113,6 +121,7 @@ $$;
 -- The session's treaty.reads, or else 'wait' for outside code, or the value that its join has taken from
 -- waits_by_default().
 -- The join leaves treaty.reads alone, so that a RESET of it returns to that value.
+-- native/session.c has this rule in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.reads_setting() RETURNS text LANGUAGE sql STABLE AS $$
   SELECT coalesce(nullif(pg_catalog.current_setting('treaty.reads', true), ''),
                   CASE WHEN treaty_at.is_outside() THEN 'wait' END,
@@ -138,12 +147,14 @@ CREATE OR REPLACE FUNCTION treaty_at.has_old_snapshot() RETURNS boolean LANGUAGE
 $$;
 
 -- Whether a lock of treaty_at.change has a copy in treaty_at.claim. lock_sql() sets this bit.
+-- native/rules.c, triggers.c and release.c use this bit in C. Change all.
 CREATE OR REPLACE FUNCTION treaty_at.has_claim(lock bigint) RETURNS boolean
 LANGUAGE sql IMMUTABLE AS $$
   SELECT lock & 1 = 1
 $$;
 
 -- Whether a row of treaty_at.change is the lock of a locking read. No key has an empty literal.
+-- native/seal.c, release.c and locks.c use this mark in C. Change all.
 CREATE OR REPLACE FUNCTION treaty_at.is_kept(old_key text) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
   SELECT old_key IS NOT DISTINCT FROM ''
 $$;

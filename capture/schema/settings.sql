@@ -28,6 +28,7 @@ CREATE OR REPLACE FUNCTION treaty_at.stored_format() RETURNS text LANGUAGE sql S
 $$;
 
 -- The version of these functions. Every agent of the stored format works with every version.
+-- NATIVE_VERSION in native/session.h must equal it, or the extension does nothing.
 CREATE OR REPLACE FUNCTION treaty_at.version() RETURNS int LANGUAGE sql STABLE AS 'SELECT 6';
 
 -- The parser serves the database in the modes 'off' and 'starting', and capture in 'on' and
@@ -66,6 +67,7 @@ $$;
 
 -- Whether a role's privilege on the images counts for all of them. Under row-level security it does only
 -- by a grant, and not through pg_read_all_data or pg_write_all_data; see treaty_at.protect_images().
+-- native/seal.c has this rule in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.is_granted(role name, privilege text) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 BEGIN

@@ -2,6 +2,8 @@
 --
 -- The setting `format` is FORMAT.VERSION: the stored format, and the version of the functions.
 -- Version 1 has only FORMAT there, and its script refuses any other text.
+--
+-- native/store.c lists the columns and indexes that the extension expects of capture's tables. Change both.
 DO $$
 DECLARE
   admin oid := (SELECT p.proowner FROM pg_catalog.pg_proc p, pg_catalog.pg_namespace n

@@ -7,7 +7,7 @@
 {{- fail (printf "phaseTwo needs a key: add %s to credentials.applications, or set phaseTwo.keySecret" $application) }}
 {{- end }}
 {{- $env := dict "DATABASE" (join " " $agent.databases) "COORDINATOR" (include "treaty.agentsAddress" .) "APPLICATION" $application
-                 "KEY_FILE" "/run/treaty/key/key" "METRICS_LISTEN" (ternary "[::]:7093" ":7093" (.Values.ipv6 | default false)) }}
+                 "KEY_FILE" "/run/treaty/key/key" "METRICS_LISTEN" ":7093" }}
 {{- $secrets := dict }}
 {{- with $agent.passwordSecret }}
 {{- $_ := set $env "PASSWORD_FILE" "/run/treaty/database/password" }}

@@ -1,4 +1,4 @@
-# A coordinator, a proxy, and samples/two-services with their databases.
+# A coordinator, PostgreSQL with capture, its agent, and samples/two-services.
 # It is for trying Treaty on your own machine; see docs/operate/containers.md.
 name: treaty
 
@@ -17,7 +17,7 @@ x-service: &service
     capture-a: {condition: service_completed_successfully}
     capture-b: {condition: service_completed_successfully}
 
-# Installs capture, so that reads wait for undecided rows. A second run changes nothing.
+# Installs capture for the roles of banks.sql. A second run changes nothing.
 x-capture: &capture
   <<: *confined
   image: treaty:0.9.0
@@ -61,33 +61,30 @@ services:
 
   capture-a:
     <<: *capture
-    entrypoint: [treaty, at, install, "postgresql://postgres@postgres/bank_a"]
+    entrypoint: [treaty, at, install, "postgresql://postgres@postgres/bank_a", --service-role, bank, --grant, agent]
 
   capture-b:
     <<: *capture
-    entrypoint: [treaty, at, install, "postgresql://postgres@postgres/bank_b"]
+    entrypoint: [treaty, at, install, "postgresql://postgres@postgres/bank_b", --service-role, bank, --grant, agent]
 
-  proxy:
+  agent: # runs phase two in both databases
     <<: *service
     image: treaty:0.9.0
-    entrypoint: [treaty-proxy]
+    entrypoint: [treaty, agent, run]
     environment:
-      TREATY_PROXY_LISTEN: postgresql://127.0.0.1:6432
-      TREATY_PROXY_DATABASE: postgresql://postgres@postgres/bank_a postgresql://postgres@postgres/bank_b
+      TREATY_PROXY_DATABASE: postgresql://agent@postgres/bank_a postgresql://agent@postgres/bank_b
       TREATY_PROXY_COORDINATOR: tcp://treatyd:7090
-      TREATY_PROXY_APPLICATION: proxy
-      TREATY_PROXY_KEY_FILE: /credentials/proxy.key
-    network_mode: service:postgres # a sidecar of its client, which here is that container's psql
+      TREATY_PROXY_KEY_FILE: /credentials/treaty-agent.key
 
   receiver:
     <<: *service
-    command: [receiver, "8082", "tcp://treatyd:7090", "postgresql://postgres@postgres/bank_b"]
+    command: [receiver, "8082", "tcp://treatyd:7090", "postgresql://bank@postgres/bank_b"]
     environment:
       TREATY_KEY_FILE: /credentials/receiver.key
 
   sender:
     <<: *service
-    command: [sender, "8081", "tcp://treatyd:7090", "postgresql://postgres@postgres/bank_a", "http://127.0.0.1:8082/"]
+    command: [sender, "8081", "tcp://treatyd:7090", "postgresql://bank@postgres/bank_a", "http://127.0.0.1:8082/"]
     environment:
       TREATY_KEY_FILE: /credentials/sender.key
     network_mode: service:receiver # both listen on loopback

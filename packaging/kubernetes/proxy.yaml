@@ -1,12 +1,12 @@
-# treaty-proxy as the sidecar of the service "order", and a standing proxy for its database.
+# treaty-proxy as the sidecar of the service "order", and an agent for its MySQL or MariaDB database.
 # It needs Kubernetes 1.29 or later. docs/operate/containers.md says what to change.
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: order-proxy
 data:
-  TREATY_PROXY_LISTEN: postgresql://127.0.0.1:6432
-  TREATY_PROXY_DATABASE: postgresql://treaty@db/orders
+  TREATY_PROXY_LISTEN: mysql://127.0.0.1:3307
+  TREATY_PROXY_DATABASE: mysql://treaty@db/orders
   TREATY_PROXY_PASSWORD_FILE: /run/treaty/database/password
   TREATY_PROXY_COORDINATOR: tls://treaty-0.treaty-nodes:7090 # in a cluster, list every node
   TREATY_PROXY_COORDINATOR_CA_FILE: /run/treaty/ca/ca.crt
@@ -61,12 +61,17 @@ spec:
         - name: order
           image: REGISTRY/order
           env:
-            - {name: DATABASE_URL, value: "postgresql://order@127.0.0.1:6432/orders"}
+            - {name: DATABASE_URL, value: "mysql://order@127.0.0.1:3307/orders"}
             - {name: TREATY_COORDINATOR_URL, value: "https://treaty:7091"}
             - {name: TREATY_CA_FILE, value: /run/treaty/ca/ca.crt}
+            - {name: TREATY_TOKEN_FILE, value: /run/treaty/token/token}
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
-          volumeMounts: [{name: ca, mountPath: /run/treaty/ca, readOnly: true}]
+          volumeMounts:
+            - {name: ca, mountPath: /run/treaty/ca, readOnly: true}
+            - {name: token, mountPath: /run/treaty/token, readOnly: true}
       volumes:
+        - name: token
+          secret: {secretName: order-token}
         - name: database
           secret: {secretName: order-database}
         - name: key
@@ -74,7 +79,7 @@ spec:
         - name: ca
           configMap: {name: treaty-ca}
 ---
-# Runs phase two while the service has no pod. It gets no clients.
+# Runs phase two while the service has no pod.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -95,11 +100,10 @@ spec:
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
       containers:
-        - name: treaty-proxy
+        - name: treaty-agent
           image: REGISTRY/treaty:0.9.0
-          command: [/usr/bin/treaty, proxy]
+          command: [/usr/bin/treaty, agent, run]
           envFrom: [{configMapRef: {name: order-proxy}}]
-          env: [{name: TREATY_PROXY_READY_NEEDS_DATABASE, value: "yes"}]
           ports: [{name: proxy-metrics, containerPort: 7093}]
           startupProbe:
             httpGet: {path: /healthz, port: proxy-metrics}

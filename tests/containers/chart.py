@@ -9,7 +9,7 @@ from fixture import output  # noqa: E402
 from libraries import yaml  # noqa: E402
 
 CHART = ROOT / "packaging/helm/treaty"
-RECIPE = ROOT / "packaging/kubernetes/proxy.yaml"
+RECIPES = sorted((ROOT / "packaging/kubernetes").glob("*.yaml"))
 RELEASE, NAMESPACE = "treaty", "shop"
 RELEASED = "a720dfe4"  # 0.9.0
 

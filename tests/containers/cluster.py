@@ -150,7 +150,9 @@ class Pod:
             return f"mount -t tmpfs none {path}\n"
         source = volume.get("secret") or volume["configMap"]
         files = self.release.files / (source.get("secretName") or source["name"])
-        return f"""mkdir -p {path}; mount -t tmpfs none {path}; cd {path}; cp -r {files} ..2026_01_01.1
+        items = [f"cp {files}/{item['key']} ..2026_01_01.1/{item['path']}" for item in source.get("items", [])]
+        copy = "; ".join(["mkdir ..2026_01_01.1", *items]) if items else f"cp -r {files} ..2026_01_01.1"
+        return f"""mkdir -p {path}; mount -t tmpfs none {path}; cd {path}; {copy}
             chgrp -R {self.spec["securityContext"]["fsGroup"]} .; chmod {source.get("defaultMode", 0o644):o} ..2026*/*
             ln -s ..2026_01_01.1 ..data; ln -s ..data/* .; cd /; mount -o remount,bind,ro {path}\n"""
 

@@ -125,25 +125,6 @@ def a_bare_first_start_makes_its_credentials(folder):
     check("it prints no password", "password: " not in log, log)
 
 
-def the_proxy_undoes_a_write(containers: dict[str, Container], token: str) -> None:
-    psql = ["psql", "-XAtq", "postgresql://postgres@127.0.0.1:6432/bank_a", "-c"]
-    read = "SELECT balance FROM account"
-    proxy = containers["proxy"].spawn()
-    before = until(
-        "the proxy listens",
-        lambda: subprocess.run([*psql, read], capture_output=True, text=True, check=False).stdout.strip(),
-    )
-    post, url = ["curl", "-fsS", "--oauth2-bearer", token, "--json"], "http://127.0.0.1:7091/api/v1/transactions"
-    xid = json.loads(output(*post, '{"name": "psql"}', url))["xid"]
-    check(
-        "it writes",
-        output(*psql, f"SET treaty_xid = '{xid}'", "-c", "UPDATE account SET balance = 0", "-c", read) == "0",
-    )
-    output(*post, "{}", f"{url}/{xid}/rollback")
-    until("the write is undone", lambda: output(*psql, read) == before)
-    stop(proxy)
-
-
 def the_compose_file_moves_money(folder):
     server = output(ROOT / "scripts/servers", "start", folder / "pg", "postgresql").split()[1]
     output(
@@ -181,7 +162,7 @@ def the_compose_file_moves_money(folder):
             containers[name].output()
         treatyd = containers["treatyd"].spawn()
         containers["treatyd"].wait_until_healthy()
-        services = [containers[name].spawn() for name in ("receiver", "sender")]
+        services = [containers[name].spawn() for name in ("agent", "receiver", "sender")]
         until("the receiver listens", lambda: containers["sender"].execute("curl", "http://127.0.0.1:8082/")[0] == 0)
         committed, refused = transfer("bob"), transfer("carol")
         check(
@@ -200,7 +181,11 @@ def the_compose_file_moves_money(folder):
                 ]
             ),
         )
+        until("the agent has run phase two", lambda: not containers["treatyd"].output("treaty", "tx", "list", "-q"))
         containers["treatyd"].output("treaty", "tx", "show", committed.split()[1])
+        bypass = ["psql", "-X", f"postgresql://bank@127.0.0.1:{port}/bank_a", "-c", "UPDATE account SET balance = 0"]
+        said = subprocess.run(bypass, capture_output=True, text=True, check=False).stderr
+        check("the services' role is strict", "treaty.strict" in said, said)
         password = (folder / "credentials/admin-password").read_text().strip()
         containers["sender"].output(
             "curl",
@@ -211,7 +196,6 @@ def the_compose_file_moves_money(folder):
         )
         for process in services:
             stop(process)
-        the_proxy_undoes_a_write(containers, (folder / "store/token").read_text().strip())
         stop(treatyd)
 
 

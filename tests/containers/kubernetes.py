@@ -18,6 +18,7 @@ import sys
 import tempfile
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
 sys.dont_write_bytecode = True
 from chart import NAMESPACE, ROOT, released_chart, tool  # noqa: E402
@@ -161,7 +162,7 @@ def the_chart_installs_and_grows() -> None:
     check("and its variable", {"name": "PGAPPNAME", "value": "pay"} in pod["spec"]["containers"][0]["env"])
     read_secret = "kubectl get secret treaty-credentials -o jsonpath={.data}"
     credentials, certificates = sh(read_secret), secret("treaty-tls")
-    notes = sh(UPGRADE + "--set 'credentials.applications={order,billing}'")
+    notes = sh(UPGRADE + "--set 'credentials.applications={treaty-agent,order,billing}'")
     check("the notes name a missing key", re.findall(r"no key for (\w+)", notes) == ["billing"], notes)
     check("an upgrade keeps the credentials", sh(read_secret) == credentials)
     check("and the certificates", secret("treaty-tls") == certificates)
@@ -200,6 +201,7 @@ def run_release(network: Network) -> Release:
     manifests = get("secrets", "--field-selector=type=Opaque") + get(
         "configmaps,statefulsets,deployments", "-l", "app.kubernetes.io/name=treaty"
     )
+    manifests = [m for m in manifests if m["metadata"]["name"] != "treaty-agent"]  # or it would run as HAProxy
     release = Release(network, Path.cwd(), manifests, {}, TREATYD)
     for pod in release.pods + release.proxies:
         answers_on_ipv6(pod)
@@ -207,15 +209,16 @@ def run_release(network: Network) -> Release:
     return release
 
 
-def run_proxy(release: Release, pod: Object) -> Pod:
+def run_proxy(release: Release, pod: Object, command: str) -> Pod:
     name, spec = pod["metadata"]["name"], pod["spec"]
     [container] = spec.get("initContainers", spec["containers"])
     [settings] = get("configmaps", "--field-selector=metadata.name=" + container["envFrom"][0]["configMapRef"]["name"])
     container["env"] = [{"name": key, "value": value} for key, value in settings["data"].items()] + container.get(
         "env", []
     )
-    check("it runs the proxy", container["command"] == ["/usr/bin/treaty", "proxy"])
-    container["command"] = ["treaty-proxy"]  # which that command executes; a pod here has only one program
+    check(f"it runs treaty {command}", container["command"] == ["/usr/bin/treaty", *command.split()])
+    # That command executes this one; a pod here has only one program.
+    container["command"] = ["treaty-proxy"] if command == "proxy" else ["treaty-proxy", "--agent"]
     proxy = Pod(release, name, name, spec | {"containers": [container]}, PROXY)
     proxy.wait_for("startupProbe")
     answers_on_ipv6(proxy)
@@ -275,65 +278,104 @@ def migrate(release: Release) -> Release:
     return run_release(release.network)
 
 
-def play(top: Path) -> None:
-    network = Network(top)
-    network.addresses |= dict.fromkeys(("db", "db1", "db2"), GATEWAY)
-    (top / "pg").mkdir()
-    (top / "pg/postgresql.port").write_text("5432")  # the manual's URLs name no port
-    server = output(
-        ROOT / "scripts/servers", "start", top / "pg", "postgresql", env=os.environ | {"SERVERS_HOST": GATEWAY}
-    ).split()[1]
-    output(
-        "psql",
-        "-X",
-        server,
-        "-c",
-        "CREATE DATABASE treaty",
-        "-c",
-        "CREATE DATABASE orders",
-        "-c",
-        'CREATE USER "order" SUPERUSER',
+def a_service_on_postgresql_writes(release: Release, xid: str) -> Pod:
+    """Returns one of the chart's agents."""
+    [service, _] = pods("app=order", 2)
+    check("it has no sidecar", "initContainers" not in service["spec"])
+    pod = pods("app.kubernetes.io/component=agent", 2)[0]
+    agent = Pod(release, "agent", "agent", pod["spec"], PROXY)
+    agent.wait_for("readinessProbe")
+    answers_on_ipv6(agent)
+    url = service["spec"]["containers"][0]["env"][0]["value"]
+    statements = (
+        "BEGIN",
+        "SET LOCAL treaty.reads = 'undecided'",
+        f"SELECT treaty_at.join('{xid}')",
+        "UPDATE account SET balance = 70 WHERE id = 1",
+        "COMMIT",
     )
-    psql = ["psql", "-XAt", server.removesuffix("postgres") + "orders", "-c"]
-    output(*psql, "CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account VALUES (1, 100)")
+    branch = inside(agent, "psql", "-XAtq", "--set=ON_ERROR_STOP=1", url, *(f"--command={s}" for s in statements))
+    post(release, f"/{xid}/branches", **json.loads(branch))
+    sh("kubectl delete deployment order")
+    pods("app=order", 0)
+    return agent
 
-    start_control_plane()
-    the_last_release_moves_to_tls_and_goes_on_scraping()
-    the_chart_installs_and_grows()
-    for command in manual("The proxy as a sidecar"):
-        sh(command)
-    release = run_release(network)
+
+def a_service_on_mysql_writes(release: Release, xid: str) -> Pod:
+    """Returns the recipe's agent."""
     service = pods("app=order", 2)[0]
     check("the sidecar is native", service["spec"]["initContainers"][0]["restartPolicy"] == "Always")
-    sidecar, standing = (run_proxy(release, pod) for pod in (service, *pods("app=order-phase-two", 1)))
-    standing.wait_for("readinessProbe")
-    ca_file = release.leader().variables()["TREATY_CA_FILE"].replace("/run/treaty/http-tls", "files/treaty-tls")
-    data = release.leader().volume / "data"
-    inside(release.leader(), TREATY, "--data-dir", data, "--ca-file", ca_file, "key", "create", "billing")
-    xid = post(release, "", name="order", timeout_ms=3600000)["xid"]
+    sidecar = run_proxy(release, service, "proxy")
+    agent = run_proxy(release, *pods("app=order-phase-two", 1), "agent run")
+    agent.wait_for("readinessProbe")
+    url = urlsplit(service["spec"]["containers"][0]["env"][0]["value"])
     inside(
         sidecar,
-        "psql",
-        "-X",
-        service["spec"]["containers"][0]["env"][0]["value"],
-        "-c",
-        f"SET treaty_xid = '{xid}'",
-        "-c",
-        "UPDATE account SET balance = 70 WHERE id = 1",
+        "mariadb",
+        f"--host={url.hostname}",
+        f"--port={url.port}",
+        f"--user={url.username}",
+        url.path[1:],
+        f"--execute=SET treaty_xid = '{xid}'; UPDATE account SET balance = 70 WHERE id = 1",
     )
     sh("kubectl scale deployment order --replicas=0")
     pods("app=order", 0)
     sidecar.delete()
     check("the sidecar delays its stop", sidecar.process.returncode == 0 and "stop_delay" in sidecar.log.read_text())
+    return agent
+
+
+def start_databases(folder: Path) -> list[list[str]]:
+    """Returns for each server a command that runs a statement in the database "orders"."""
+    folder.mkdir()
+    (folder / "postgresql.port").write_text("5432")  # the manual's URLs name no port
+    (folder / "mariadb.port").write_text("3306")
+    output(ROOT / "scripts/servers", "start", folder, env=os.environ | {"SERVERS_HOST": GATEWAY})
+    psql = ["psql", "-XAt", f"--host={GATEWAY}", "--username=treaty"]
+    mariadb = ["mariadb", "-N", f"--host={GATEWAY}", "--user=treaty", "--password=treaty"]
+    roles = 'CREATE USER "order"; CREATE USER agent; CREATE USER postgres SUPERUSER'
+    output(*psql, "postgres", "-c", "CREATE DATABASE treaty", "-c", "CREATE DATABASE orders", "-c", roles)
+    output(*mariadb, "-e", "CREATE DATABASE orders; CREATE USER `order`; GRANT ALL ON *.* TO `order`")
+    clients = [[*psql, "orders", "-c"], [*mariadb, "orders", "-e"]]
+    for client in clients:
+        output(*client, "CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account VALUES (1, 100)")
+    output(*clients[0], 'GRANT SELECT, UPDATE ON account TO "order"')
+    return clients
+
+
+def play(top: Path) -> None:
+    def balances() -> list[str]:
+        return [output(*client, "SELECT balance FROM account") for client in clients]
+
+    network = Network(top)
+    network.addresses |= dict.fromkeys(("db", "db1", "db2"), GATEWAY)
+    clients = start_databases(top / "servers")
+    start_control_plane()
+    the_last_release_moves_to_tls_and_goes_on_scraping()
+    the_chart_installs_and_grows()
+
+    _, *commands = manual("A service on PostgreSQL")  # the first needs a kubelet
+    sh("\n".join([f"PATH={TREATY.parent}:$PATH token=tty_order", *commands]))
+    release = run_release(network)
+    ca_file = release.leader().variables()["TREATY_CA_FILE"].replace("/run/treaty/http-tls", "files/treaty-tls")
+    data = release.leader().volume / "data"
+    inside(release.leader(), TREATY, "--data-dir", data, "--ca-file", ca_file, "key", "create", "billing")
+    xid = post(release, "", name="order", timeout_ms=3600000)["xid"]
+    agents = [a_service_on_postgresql_writes(release, xid)]
+    for command in manual("The proxy as a sidecar"):
+        sh(command)
+    release.write_files(get("secrets", "--field-selector=metadata.name=order-database"), {})
+    agents.append(a_service_on_mysql_writes(release, xid))
 
     release = migrate(release)
-    check("the write is still there", output(*psql, "SELECT balance FROM account") == "70")
+    check("the writes are still there", balances() == ["70", "70"])
     post(release, f"/{xid}/rollback")
-    until("the standing proxy undoes it", lambda: output(*psql, "SELECT balance FROM account") == "100")
-    standing.delete()
+    until("the agents undo them", lambda: balances() == ["100", "100"])
+    for agent in agents:
+        agent.delete()
     release.uninstall()
     sh("helm uninstall treaty; kubectl get secret/treaty-credentials secret/treaty-ca-key pvc/data-treaty-0")
-    print("the chart and the recipe work on", output("kube-apiserver", "--version"))
+    print("the chart and the recipes work on", output("kube-apiserver", "--version"))
 
 
 def main() -> None:
@@ -347,7 +389,7 @@ def main() -> None:
         shutil.copytree(ROOT / "packaging", top / "packaging")
         (top / "released").mkdir()
         released_chart(top / "released")
-        (top / "password").write_text("unused: the server trusts this network")
+        (top / "password").write_text("treaty")  # MariaDB's; PostgreSQL trusts this network
         path = [os.environ["PATH"], "/usr/sbin"]
         path[:0] = output(ROOT / "scripts/conda", "prefix", "kubernetes") + "/bin", str(tool("helm").parent)
         # As the first process of a PID namespace, it leaves nothing running.

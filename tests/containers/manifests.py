@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Validates each variant of the Helm chart, the proxy's recipe and the compose file. No pod is started.
+"""Validates each variant of the Helm chart, the recipes for Kubernetes and the compose file. No pod is started.
 
 usage: manifests.py BUILD_DIR TREATYD TREATY_PROXY [PART OF A CASE'S NAME …]
 """
@@ -13,7 +13,7 @@ import tempfile
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from chart import CHART, RECIPE, RELEASE, ROOT, helm_command, of_kind, render, tool  # noqa: E402
+from chart import CHART, RECIPES, RELEASE, ROOT, helm_command, of_kind, render, tool  # noqa: E402
 from fixture import Treatyd, check, fetch, output, select_cases  # noqa: E402
 from libraries import yaml  # noqa: E402
 from python_env import python_env  # noqa: E402
@@ -150,7 +150,7 @@ def each_variant_of_the_chart_is_valid():
     validate = python_env(f"{build}/kubernetes-validate", str(Path(__file__).resolve().with_name("requirements.txt")))
     with tempfile.TemporaryDirectory() as folder:
         files = [check_variant(name, values, folder) for name, values in VARIANTS.items()]
-        output(f"{validate}/kubernetes-validate", "--strict", RECIPE, *files)
+        output(f"{validate}/kubernetes-validate", "--strict", *RECIPES, *files)
 
 
 def wrong_values_are_refused():
@@ -213,14 +213,14 @@ def the_compose_file_and_the_recipe_fit_this_version():
     compose = ROOT / "packaging/container/compose.yaml"
     services = yaml.safe_load(output(tool("docker-compose"), "--file", compose, "config"))["services"]
     check_settings("compose", services["treatyd"]["environment"] | {"TREATY_AGENTS_AUTH": "required"})
-    known = proxy_variables()
-    used = set(re.findall(r"TREATY_PROXY_\w+", compose.read_text() + RECIPE.read_text()))
+    known, text = proxy_variables(), "".join(path.read_text() for path in (compose, *RECIPES))
+    used = set(re.findall(r"TREATY_PROXY_\w+", text))
     check("the proxy knows its variables", used and used <= known, used - known)
     chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
     versions = {
         chart["version"],
         chart["appVersion"],
-        *re.findall(r"image: \S*treaty.*:(\S+)", compose.read_text() + RECIPE.read_text()),
+        *re.findall(r"image: \S*treaty.*:(\S+)", text),
     }
     check("the versions are treatyd's", versions == {output(treatyd, "--version").split()[1]}, versions)
 

@@ -71,6 +71,7 @@ class Service:
             PROXY=f"mysql://127.0.0.1:{self.proxy_port}",
             COORDINATOR=self.w.coordinator,
             DATA_DIR=self.w.tc.data,
+            ADMIN_TOKEN=f"{self.w.tc.data}/token",
         )
         return shlex.split(text)
 
@@ -198,7 +199,8 @@ class Adoption:
         self.deploy(3, *self.services)
         self.deploy(4, *self.services)
         for service in self.services:
-            service.run("treaty doctor", service.env)
+            report = service.run("treaty doctor", service.env)
+            check("the doctor says what the page expects", "Problems: 0" in report, report)
             if not service.is_mysql:
                 check("the old role dumps a new replica's table", "treaty_calls" in output("pg_dump", service.old_url))
         check_equal("the conflicts before step 6", self.shop.conflicts + self.wallet.conflicts, 0)

@@ -8,6 +8,7 @@
 -- pass them to functions that all tables share.
 
 -- An image must not depend on the session's settings.
+-- native/literal.c makes the same text in C, under the same settings. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.image(value record) RETURNS text LANGUAGE plpgsql STABLE
 SET search_path = pg_catalog, pg_temp SET DateStyle = 'ISO, YMD' SET IntervalStyle = postgres
 SET TimeZone = UTC SET extra_float_digits = 3 SET bytea_output = hex SET lc_monetary = 'C'
@@ -34,6 +35,7 @@ BEGIN
 END $$;
 
 -- Stores one change with its row's lock, and the further locks in `holds`. `tags` is from tags_sql().
+-- native/triggers.c has the usual case in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.store_change(
   me text, rel regclass, place tid, row_lock bigint, holds bigint[],
   old_key text, new_key text, old_image text, new_image text, tags bigint[])
@@ -77,6 +79,7 @@ CREATE OR REPLACE FUNCTION treaty_at.has_written() RETURNS boolean LANGUAGE sql 
 $$;
 
 -- Puts the open local transaction into a global one, or with '' into none.
+-- native/join.c has the usual case in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.enter(xid text) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
   number bigint;

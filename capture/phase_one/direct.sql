@@ -30,6 +30,7 @@ BEGIN
 END $$;
 
 -- A restarted server or a copy has a row that is not its own.
+-- native/seal.c has this rule in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.this_server() RETURNS SETOF treaty_at.server
 LANGUAGE sql STABLE AS $$
   SELECT * FROM treaty_at.server
@@ -50,6 +51,7 @@ BEGIN
 END $$;
 
 -- The body of a registration. There is none until an agent has checked the server.
+-- native/seal.c has this rule in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.registration(changes json) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
   s treaty_at.server;
@@ -110,6 +112,8 @@ END $$;
 
 -- Puts the open local transaction into a global one, and returns the body to register before the
 -- COMMIT. With `seal`, the caller gets that from seal() instead, and only if it has written.
+-- native/join.c has the usual case in C, with the same longest xid. Change both;
+-- tests/live/capture/twins.py compares them.
 CREATE OR REPLACE FUNCTION treaty_at.join(xid text, seal boolean DEFAULT false) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
@@ -170,6 +174,7 @@ BEGIN
 END $$;
 
 -- Seals the local transaction. Returns the body to register, or NULL if it has changed no row.
+-- CHANGES_MAX in native/seal.c must equal the keys_max here.
 CREATE OR REPLACE FUNCTION treaty_at.close_and_describe(me text) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
   changes json[];

@@ -2,6 +2,7 @@
 -- transactions. README.md shows a result.
 
 -- A condition: the session's settings give these columns, or with NULL all, the same text as those of image().
+-- native/rules.c has these types in C, and native/literal.c the condition. Change all three.
 CREATE OR REPLACE FUNCTION treaty_at.settings_fit_sql(rel regclass, columns name[]) RETURNS text
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -142,6 +143,7 @@ BEGIN
 END $$;
 
 -- The body of a table's row trigger.
+-- native/triggers.c has the usual case in C. Change both; tests/live/capture/twins.py compares them.
 CREATE OR REPLACE FUNCTION treaty_at.trigger_source(rel regclass) RETURNS text
 LANGUAGE plpgsql AS $$
 DECLARE

@@ -164,6 +164,7 @@ BEGIN
 END $$;
 
 -- The same for the tagged column in this slot (reads/tags.sql). It reads no image unless a tag fits.
+-- native/rivals.c has this search in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.tags_are_clear(target oid, own_layout bigint, slot int, fields text[])
 RETURNS boolean LANGUAGE plpgsql STABLE PARALLEL RESTRICTED SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$

@@ -231,15 +231,15 @@ BEGIN
   IF NOT EXISTS (SELECT FROM pg_lock_status() l
                  WHERE l.pid = pg_backend_pid() AND l.mode = 'RowExclusiveLock'
                    AND treaty_at.treatment(l.relation) = 'internal') THEN
-    RAISE 'refused: this write to % has no xid, and treaty.strict is on,'
-      ' so its code may have lost its context; run it in a block, on a connection with the hook,'
-      ' or mark it as outside (with a hook: outside or TREATY_OUTSIDE=yes;'
-      ' with libtreaty: treaty_outside() and a wrapped call;'
-      ' otherwise, in a transaction: SET LOCAL treaty.strict = off)%',
-      rel, CASE WHEN setting IS NULL THEN format(
-        '. %I is strict as a service role, so a client that has marked this write must reconnect',
-        session_user) ELSE '' END
-      USING ERRCODE = 'feature_not_supported';
+    RAISE 'refused: this write to % has no xid, and treaty.strict is on', rel
+      USING ERRCODE = 'feature_not_supported', HINT =
+        'The code may have lost its context. Run it in a global transaction, on a'
+        ' connection with Treaty''s hook. Mark a write that must never be undone as'
+        ' outside (libtreaty: treaty_outside()).'
+        ' See docs/guides/capture.md#strict-roles.'
+        || CASE WHEN setting IS NULL THEN format(
+          ' If this write is marked, its client must reconnect, because the role %I'
+          ' may have become strict since.', session_user) ELSE '' END;
   END IF;
   PERFORM set_config('treaty.strict', 'off', true);
 END $$;

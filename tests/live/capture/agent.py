@@ -79,7 +79,9 @@ def test_without_its_grant_it_names_that_and_creates_no_table(w):
         w.install_capture(db.admin_dsn)
         argv = [sys.argv[3], "agent", "--coordinator", w.coordinator, "--database", w.dsn_of("ungranted", db.name)]
         agent = Process(argv, f"{w.folder}/{db.name}.log", ENVIRONMENT).start()
-        agent.says("the role ungranted may not restore rows; as the admin, run: treaty at install DSN --grant ungranted")
+        agent.says(
+            "the role ungranted may not restore rows; as the admin, run: treaty at install DSN --grant ungranted"
+        )
         check("the log blames no table", "undo table" not in agent.log_text(), agent.log_text())
         check_equal("the tables that it has created", db.root.sql(tables), "0")
 

@@ -98,7 +98,7 @@ def test_the_agent_ends_its_branches(w: CaptureWorld) -> None:
 def test_its_outside_writes_pass_the_strict_role(w: CaptureWorld) -> None:
     db, service = set_up(w)
     fails(service, "none", DEBIT, "25000", "treaty_outside()")
-    fails(service, "none", "SELECT debit()", "0A000", "treaty_outside()")
+    fails(service, "none", "SELECT debit()", "0A000", "treaty.strict is on")
     passes(service, "outside", DEBIT, "SELECT debit()", "BEGIN", "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")
     passes(service, "outside", "SAVEPOINT a", DEBIT, "ROLLBACK TO a", DEBIT, "COMMIT", "VACUUM (ANALYZE) wallet")
     passes(service, "exec", "SELECT debit(); SELECT debit()", "DO $$ BEGIN PERFORM debit(); END $$")
@@ -181,7 +181,11 @@ def test_capture_enforces_what_the_admin_cannot_set(w: CaptureWorld) -> None:
     check_equal("stored settings", db.root.sql("SELECT treaty_at.login_setting('web', 'treaty.strict')"), "")
 
     for text in DEBIT, "SELECT debit()", "TRUNCATE wallet", "INSERT INTO wallet VALUES (2)":
-        web.fails(text, "0A000", "has no xid", "must reconnect")
+        web.fails(text, "0A000", "has no xid")
+    refusal = web.attempt(DEBIT).error
+    check_equal("the cause", refusal["M"], "refused: this write to public.wallet has no xid, and treaty.strict is on")
+    remedies = "in a global transaction", "treaty_outside()", "capture.md#strict-roles", "must reconnect"
+    check("the remedies", all(words in refusal["H"] for words in remedies), refusal)
     web.sql("BEGIN; SET LOCAL treaty.strict = off; INSERT INTO wallet VALUES (2); COMMIT")
     web.fails("DELETE FROM wallet WHERE id = 2", "0A000")
     web.sql("SET treaty.strict = off; DELETE FROM wallet WHERE id = 2")

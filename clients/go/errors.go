@@ -199,7 +199,11 @@ func (c *Client) explainRefusal(xid string, err error) error {
 	} else if !status.RolledBack() {
 		return err
 	}
-	detail := fmt.Sprintf("its status was %s before its block ended, so a statement was refused; begin a new transaction", status)
+	fate := "it was rolled back"
+	if strings.HasPrefix(string(status), "Timeout") {
+		fate = "it timed out, and was rolled back"
+	}
+	detail := fate + " before its function ended, so a statement was refused; begin a new transaction"
 	return &Error{Kind: ErrRolledBack, Op: "transaction", XID: xid, Status: status, Detail: detail, Err: err}
 }
 

@@ -593,7 +593,8 @@ export class Treaty {
 		}
 		if (status === NO_RECORD) return lost(xid, cause);
 		if (!status.includes('Rollback')) return cause;
-		const message = `${xid} was rolled back (${status}) before its block ended, so a statement was refused; begin a new transaction`;
+		const fate = status.startsWith('Timeout') ? 'timed out, and was rolled back' : 'was rolled back';
+		const message = `${xid} ${fate} before its function ended, so a statement was refused; begin a new transaction`;
 		return new RolledBackError(message, { xid, transactionStatus: status, cause });
 	}
 

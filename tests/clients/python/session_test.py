@@ -703,7 +703,7 @@ class Errors(Case):
 
     def test_a_write_after_the_timeout_leaves_the_block_as_rolled_back(self) -> None:
         for way in WAYS:
-            with self.subTest(way), self.assertRaisesRegex(treaty.RolledBack, "TimeoutRollback") as caught:
+            with self.subTest(way), self.assertRaisesRegex(treaty.RolledBack, "timed out, and") as caught:
                 with treaty.transaction("test", timeout=0.05) as transaction:
                     outcome(transaction.xid)
                     self.insert(way)

@@ -451,9 +451,9 @@ class AsyncClient:
             return _lost(xid) if _has_no_record(unread, xid) else None
         if "Rollback" not in status:
             return None
+        fate = "timed out, and was rolled back" if status.startswith("Timeout") else "was rolled back"
         return RolledBack(
-            f"{xid} was rolled back ({status}) before its block ended, so a statement was refused;"
-            " begin a new transaction",
+            f"{xid} {fate} before its function ended, so a statement was refused; begin a new transaction",
             xid=xid,
         )
 

@@ -32,7 +32,8 @@ final class DriverErrors {
     }
 
     static TreatyException asRolledBack(String xid, String status, Throwable error) {
-        return keepHung(new RolledBackException(xid + " was rolled back (" + status + ") before its block ended, so a"
+        String fate = status.startsWith("Timeout") ? " timed out, and was rolled back" : " was rolled back";
+        return keepHung(new RolledBackException(xid + fate + " before its function ended, so a"
                 + " statement was refused; begin a new transaction", xid, null, error));
     }
 

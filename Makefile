@@ -87,7 +87,7 @@ test-slow:
 	@scripts/test slow
 
 bench:
-	@scripts/setup build databases kafka mysql polyglot extension
+	@scripts/setup build databases kafka mysql polyglot extension released
 	@CONSOLE=no scripts/build release bench -DBUILD_TESTING=ON
 	@PAGE=$(PAGE) tests/bench/$(if $(GROWTH),compare.py,run) build/release \
 		$(if $(UNFINISHED),--unfinished $(UNFINISHED)) \

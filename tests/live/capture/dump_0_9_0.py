@@ -4,6 +4,7 @@
 usage: dump_0_9_0.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME … | --record]
 
 --record writes the fixture; give it the programs of 0.9.0, and TREATY_COMPAT=0.9.
+With CAPTURE_NATIVE=yes the fixture is one that 0.9.0's extension has written.
 """
 
 import json
@@ -12,11 +13,24 @@ import re
 import sys
 from pathlib import Path
 
-from capture_world import NATIVE, Agent, CaptureWorld, Database, Session, check, check_equal, main, output, until
+from capture_world import (
+    NATIVE,
+    NATIVE_OPTIONS,
+    Agent,
+    CaptureWorld,
+    Database,
+    Session,
+    check,
+    check_equal,
+    main,
+    output,
+    until,
+)
 from dump_0_7_0 import check_rows, restore, upgrade
 from reads_world import agents_round, compile_text, join
 
-FIXTURE = Path(__file__).parents[2] / "fakes" / "capture_0_9_0.sql.xz"
+FIXTURE = Path(__file__).parents[2] / "fakes" / f"capture_0_9_0{'_native' * NATIVE}.sql.xz"
+LIBRARY = r"/[\w/-]*/treaty_native\.so"
 SCHEMA = """CREATE TABLE account (id int PRIMARY KEY, login text UNIQUE, balance int);
 CREATE TABLE card (id int PRIMARY KEY, account int REFERENCES account);
 INSERT INTO account SELECT n, 'user' || n, 100 FROM generate_series(1, 5) n; INSERT INTO card VALUES (1, 2);
@@ -34,7 +48,7 @@ def fill(w: CaptureWorld, db: Database) -> None:
     db.direct().sql("DELETE FROM account WHERE id = 4")
 
 
-def record(w: CaptureWorld) -> None:
+def record(w: CaptureWorld, fixture: Path = FIXTURE) -> None:
     w.root.sql("CREATE ROLE shop LOGIN IN ROLE app")
     db = w.database(SCHEMA, managed=True, serve=False)
     w.tc.good("at", "install", db.admin_dsn, "--service-role", "shop")  # this admin may not alter the role
@@ -43,15 +57,18 @@ def record(w: CaptureWorld) -> None:
     db.joined(w.begin()).sql("SELECT FROM seat WHERE id = 1 FOR UPDATE")
     db.joined(w.begin()).sql("SELECT FROM seat WHERE id = 2 FOR SHARE")
     agents_round(db)
+    check_equal("whether the extension has served", db.direct().sql("SELECT treaty_at.is_native()") == "t", NATIVE)
     # An older psql does not know \restrict.
     dump = re.sub(r"(?m)^\\(un)?restrict .*", "", output(w.pg_program("pg_dump"), w.dsn_of("treaty", db.name)))
-    FIXTURE.write_bytes(lzma.compress(dump.encode()))
+    fixture.write_bytes(lzma.compress(re.sub(LIBRARY, "/lib/treaty_native.so", dump).encode()))
     db.stop()
 
 
-def restored(w: CaptureWorld) -> Database:
+def restored(w: CaptureWorld, fixture: Path = FIXTURE, version: str = "5") -> Database:
     """The recording's coordinator is gone, so each holder gets the xid of an open transaction of this one."""
-    dump = lzma.decompress(FIXTURE.read_bytes()).decode()
+    dump = lzma.decompress(fixture.read_bytes()).decode()
+    if NATIVE:
+        dump = re.sub(LIBRARY, NATIVE_OPTIONS[1], dump)
     xids = {xid: w.begin() for xid in set(re.findall(r"(?m)^\S+:\d+:\d+(?=\t)", dump))}
     path = Path(w.folder, "dump.sql.xz")
     path.write_bytes(lzma.compress(re.sub(r"(?m)^\S+(?=\t)", lambda m: xids.get(m[0], m[0]), dump).encode(), preset=0))
@@ -61,7 +78,7 @@ def restored(w: CaptureWorld) -> Database:
     w.root.sql("ALTER ROLE managed NOSUPERUSER")
     for setting in "strict = on", "reads = wait":  # a dump lacks those that the install made
         db.root.sql(f"ALTER ROLE service IN DATABASE {db.name} SET treaty.{setting}")
-    check_equal("the fixture's version", db.root.sql("SELECT treaty_at.version()"), "5")
+    check_equal("the fixture's version", db.root.sql("SELECT treaty_at.version()"), version)
     check_equal("the fixture has a floor", db.root.sql("SELECT count(holding) > 0 FROM treaty_at.floor"), "t")
     return db
 
@@ -91,9 +108,8 @@ def check_kept_locks(db: Database) -> None:
     check_equal("the seats", rival.sql("SELECT n FROM seat ORDER BY id"), "1\n1\n2")
 
 
-def check_changes_without_tags(db: Database) -> None:
-    """A read by an indexed column finds them all the same."""
-    check_equal("the layouts", db.root.sql("SELECT DISTINCT layout FROM treaty_at.change"), "0")
+def check_reads_by_tag(db: Database) -> None:
+    """A read by an indexed column finds the stored changes, whether they have tags or not."""
     agents_round(db)
     reader = db.direct()
     for login, waits in ("user1", True), ("new", True), ("kept", True), ("user2", False):
@@ -128,11 +144,13 @@ def test_an_install_keeps_the_branches_and_the_roles(w: CaptureWorld) -> None:
     said = upgrade(db)
     check("the install says what it did", "upgraded from version 5" in said, said)
     check_equal("the roles", db.root.sql(ROLES), roles)
-    check_changes_without_tags(db)
+    check_equal("the layouts", db.root.sql("SELECT DISTINCT layout FROM treaty_at.change"), "0")
+    check_reads_by_tag(db)
     check_database(db)
 
 
-if "--record" in sys.argv:
-    record(CaptureWorld(*sys.argv[1:5]))
-else:
-    main(globals())
+if __name__ == "__main__":
+    if "--record" in sys.argv:
+        record(CaptureWorld(*sys.argv[1:5]))
+    else:
+        main(globals())

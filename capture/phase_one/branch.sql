@@ -34,6 +34,15 @@ BEGIN
     CASE WHEN op <> 'DELETE' THEN format('%s', new_row) END, tags);
 END $$;
 
+-- Follows the INSERT of a branch's first change; see drain_blockers() for that order. Returns true.
+CREATE OR REPLACE FUNCTION treaty_at.note_first_write(me text) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+  IF treaty_at.settings() ->> 'drains' IS NOT NULL THEN
+    PERFORM treaty_at.check_pause(me);
+  END IF;
+  RETURN set_config('treaty.branch', 'written', true) <> '';
+END $$;
+
 -- Stores one change with its row's lock, and the further locks in `holds`. `tags` is from tags_sql().
 -- native/triggers.c has the usual case in C. Change both.
 CREATE OR REPLACE FUNCTION treaty_at.store_change(
@@ -53,13 +62,7 @@ BEGIN
     (xid, local_xact, changed, rel, lock, old_key, new_key, place, old_image, new_image, layout, tag1, tag2, tag3)
   VALUES (me, pg_current_xact_id(), clock_timestamp(), rel, row_lock, old_key, new_key, place,
           old_image, new_image, tags[1], tags[2], tags[3], tags[4]);
-  IF state = '' THEN
-    -- After the INSERT; see treaty_at.drain_blockers().
-    IF treaty_at.settings() ->> 'drains' IS NOT NULL THEN
-      PERFORM treaty_at.check_pause(me);
-    END IF;
-    ignored := set_config('treaty.branch', 'written', true);
-  END IF;
+  ignored := CASE WHEN state = '' THEN treaty_at.note_first_write(me) END;
   IF holds IS NULL OR state = 'undoing' THEN
     RETURN true;
   END IF;

@@ -41,8 +41,6 @@ END $$;
 CREATE OR REPLACE FUNCTION treaty_at.try_short_path(
   me text, target regclass, new_place tid, old_lock bigint, new_lock bigint, texts text[], tags bigint[])
 RETURNS boolean LANGUAGE plpgsql AS $$
-DECLARE
-  ignored text;
 BEGIN
   IF treaty_at.may_be_hidden(old_lock) THEN
     RETURN false;
@@ -57,13 +55,7 @@ BEGIN
   SELECT me, pg_current_xact_id(), clock_timestamp(), target, new_place, new_lock,
          texts[1], texts[1], texts[2], texts[3], tags[1], tags[2], tags[3], tags[4]
   WHERE NOT EXISTS (SELECT FROM treaty_at.change c WHERE c.lock = old_lock AND c.xid <> me);
-  IF NOT FOUND THEN
-    RETURN false;
-  ELSIF treaty_at.settings() ->> 'drains' IS NOT NULL THEN
-    PERFORM treaty_at.check_pause(me);
-  END IF;
-  ignored := set_config('treaty.branch', 'written', true);
-  RETURN true;
+  RETURN CASE WHEN NOT FOUND THEN false WHEN treaty_at.has_written() THEN true ELSE treaty_at.note_first_write(me) END;
 END $$;
 
 -- The same for an INSERT. `locks` has the row's own lock, and then those that it holds, which may be NULL.
@@ -91,10 +83,8 @@ BEGIN
   WHERE NOT EXISTS (SELECT FROM treaty_at.change c WHERE c.lock = ANY (needs) AND c.xid <> me);
   IF NOT FOUND THEN
     RETURN false;
-  ELSIF treaty_at.settings() ->> 'drains' IS NOT NULL THEN
-    PERFORM treaty_at.check_pause(me);
   END IF;
-  ignored := set_config('treaty.branch', 'written', true);
+  ignored := CASE WHEN NOT treaty_at.has_written() THEN treaty_at.note_first_write(me) END;
   FOREACH hold IN ARRAY locks[2:] LOOP
     IF treaty_at.has_claim(hold) THEN
       PERFORM treaty_at.add_claim(me, hold);

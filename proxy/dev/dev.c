@@ -259,6 +259,22 @@ static void put_shell_word(struct buf *out, const char *text)
 	buf_put_text(out, "'\n");
 }
 
+static void put_database_urls(struct buf *text, struct dev_session *s)
+{
+	for (size_t i = 0; i < s->proxy->n_databases; i++) {
+		buf_printf(text,
+			   "  database %-3zu through the proxy:    ", i + 1);
+		run_put_url(text, &s->clients, s->proxy, i, false);
+		if (s->captured[i]) {
+			buf_put_text(text,
+				     "\n               direct, use this one: ");
+			dev_put_direct_url(text, &s->proxy->databases[i].url,
+					   false, s->proxy->config->strict);
+		}
+		buf_put_char(text, '\n');
+	}
+}
+
 /* Gives the addresses to the user, to other terminals and to the command. */
 static int publish_addresses(struct dev_session *s, struct buf *why)
 {
@@ -305,18 +321,7 @@ static int publish_addresses(struct dev_session *s, struct buf *why)
 			   dev_coordinator_file(c, PASSWORD_FILE));
 	buf_printf(&text, "\n  coordinator  http://%s, agents %s\n", c->http,
 		   config->coordinator);
-	for (size_t i = 0; i < s->proxy->n_databases; i++) {
-		buf_printf(&text,
-			   "  database %-3zu through the proxy:    ", i + 1);
-		run_put_url(&text, &s->clients, s->proxy, i, false);
-		if (s->captured[i]) {
-			buf_put_text(&text,
-				     "\n               direct, use this one: ");
-			dev_put_direct_url(&text, &s->proxy->databases[i].url,
-					   false, config->strict);
-		}
-		buf_put_char(&text, '\n');
-	}
+	put_database_urls(&text, s);
 	buf_put_text(&text, "  variables    . ");
 	put_shell_word(&text, dev_coordinator_file(c, "env"));
 

@@ -68,8 +68,8 @@ final class WebClientPostProcessor implements BeanPostProcessor {
             return Proxies.takeOverRedirects(bean, ClientHttpConnector.class,
                     (usual, direct) -> new Follower(usual, direct, calls));
         } else if (name.equals("webClientHttpConnector") && calls.hasOrigins() // Spring Boot's own, before 3.5
-                && bean.getClass().getSimpleName().matches("(Jetty|HttpComponents)ClientHttpConnector")) {
-            throw new IllegalStateException("WebClient's " + bean.getClass().getSimpleName() + " would send the xid along a"
+                && bean.getClass().getSimpleName().equals("HttpComponentsClientHttpConnector")) {
+            throw new IllegalStateException("WebClient's HttpComponentsClientHttpConnector would send the xid along a"
                     + " redirect; add reactor-netty-http, define a ClientHttpConnector that follows none, or use Spring Boot 3.5");
         }
         return bean;

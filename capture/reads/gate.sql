@@ -69,7 +69,8 @@ $$;
 -- these in the setting treaty.gate, for after_gate().
 --
 -- After DDL even a run without rows may have an effect, such as a statement trigger's. So the gate then opens,
--- and a notice asks for the second probe. No setting hides an INFO.
+-- and a notice asks for the second probe. client_min_messages cannot hide an INFO. A client that calls
+-- after_gate() after every write may set treaty.gate_notice to 'off'.
 CREATE OR REPLACE FUNCTION treaty_at.open_write(epoch bigint, schemas text, by_key oid, seen pg_snapshot,
                                                 is_clear boolean) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
@@ -79,7 +80,7 @@ DECLARE
   ignored text := pg_catalog.set_config('treaty.gate', pg_catalog.concat_ws(' ', state, seen,
     pg_catalog.date_part('epoch', pg_catalog.statement_timestamp()), by_key, treaty_at.count_written(by_key)), true);
 BEGIN
-  IF state = 'stale' THEN
+  IF state = 'stale' AND pg_catalog.current_setting('treaty.gate_notice', true) IS DISTINCT FROM 'off' THEN
     RAISE INFO 'the schema or a setting has changed, so this write needs its second probe' USING ERRCODE = '01T01';
   END IF;
   RETURN state <> 'shut';

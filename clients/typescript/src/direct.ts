@@ -32,6 +32,8 @@ export interface Wire {
 	/** `busy` until the server has answered everything. A statement that timed out, or a custom submittable, reports its error earlier. */
 	readonly status: 'idle' | 'open' | 'failed' | 'busy' | 'lost';
 	readonly database: string | undefined;
+	/** The driver gives notices only to the application, so a gate must send none. */
+	readonly hidesNotices?: boolean;
 	/** Resolves once the status is not `busy`. */
 	ready(): Promise<void>;
 	/** Sends statements of the hook in one message, and returns the last one's first value as text. */
@@ -767,8 +769,12 @@ export class DirectSession {
 			"SELECT pg_catalog.set_config('treaty.probes', 'on', true), pg_catalog.set_config('treaty.inherits', 'on', true)," +
 			` pg_catalog.set_config('treaty.deadlocks', 'full', true), treaty_at.join('${xid}', seal => true)${queue},` +
 			" pg_catalog.set_config('treaty.keeps', 'on', true)";
+		const quiet = this.wire.hidesNotices ? " FROM pg_catalog.set_config('treaty.gate_notice', 'off', true)" : '';
 		const probes = await this.#askCapture(
-			before + (xid === undefined ? enterOutside(member) : `SELECT ${confirmProbes(xid)} FROM (${join}) joined`),
+			before +
+				(xid === undefined
+					? enterOutside(member) + quiet
+					: `SELECT ${confirmProbes(xid)} FROM (${join}${quiet}) joined`),
 		);
 		this.#probes = probes !== 'off';
 		this.#hooked = probes === 'on, hooked' || probes === 'off, hooked';

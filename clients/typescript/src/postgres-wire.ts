@@ -180,6 +180,7 @@ export function reserveOf(sql: PoolSql): () => Promise<Sql> {
 export class PostgresWire implements Wire {
 	/** The driver hides the server's transaction status. It follows from a single statement's kind and result; otherwise the wire asks. */
 	status: 'idle' | 'open' | 'failed' | 'lost' = 'idle';
+	readonly hidesNotices = true;
 	#connection: Connection | undefined;
 
 	constructor(

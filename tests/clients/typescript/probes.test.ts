@@ -17,7 +17,11 @@ const client = hookPg(new pg.Client(url));
 await client.connect();
 // This serializer must apply to the application's values, and not to the hook's.
 const types = { shout: { to: 25, from: [], serialize: (text: string) => text.toUpperCase(), parse: String } };
-const pools = [postgres, postgres3 as unknown as typeof postgres].map((open) => hookPostgres(open(url, { types })));
+const notices: unknown[] = [];
+const onnotice = ({ code }: postgres.Notice) => void notices.push(code);
+const pools = [postgres, postgres3 as unknown as typeof postgres].map((open) =>
+	hookPostgres(open(url, { types, onnotice })),
+);
 const [sql4, sql3] = await Promise.all(pools.map((pool) => pool.reserve()));
 
 type Send = (text: string, values?: unknown[]) => Promise<Record<string, unknown>[]>;
@@ -166,6 +170,23 @@ for (const [name, send] of Object.entries(drivers)) {
 			assert.equal((await outcome(send, () => byNumber(1.5))).result, '40001');
 		});
 	});
+	if (name !== 'node-pg') {
+		const sql = name.endsWith('3') ? sql3 : sql4;
+		await test(`${name}: after DDL a gated write sends no notice, and a changed result fails only once`, async () => {
+			await migrate(`SET ROLE shop; CREATE TABLE widened (id int PRIMARY KEY, n int); RESET ROLE;
+				INSERT INTO widened VALUES (1, 7)`);
+			const read = () => sql`SELECT n FROM widened WHERE id = ${1}`;
+			const write = () => sql`UPDATE widened SET n = n + 1 WHERE id = ${1} RETURNING id`;
+			for (const use of [read, write]) assert.deepEqual(await outcome(send, use, 4), PASSES);
+			notices.length = 0;
+			await migrate('ALTER TABLE widened ALTER n TYPE bigint');
+			assert.equal((await outcome(send, write)).result, 1);
+			assert.deepEqual(notices, []);
+			await outcome(send, read); // fails, as it does without Treaty
+			for (let use = 0; use < 4; use++) assert.equal((await outcome(send, read)).result, 1);
+			await admin.query('DROP TABLE widened');
+		});
+	}
 	await admin.query('DROP TABLE typed CASCADE; DROP TYPE IF EXISTS mood, temper');
 }
 

@@ -11,7 +11,8 @@ Each of two sites has an agent for PostgreSQL under capture, a proxy for MariaDB
 all set up as that release's guides do. The services' source is always that of the release: only their package changes.
 Transfers cross the sites and compete for a few accounts. The tables must agree with what the services answered.
 
-Capture's functions are upgraded between the two sites, while rows are undecided.
+Capture's functions are upgraded between the two sites, while rows are undecided. With CAPTURE_NATIVE=yes the
+database has the extension, whose file is replaced before that install in `single`, and after it in `cluster`.
 """
 
 import collections
@@ -34,7 +35,7 @@ from direct_world import Direct  # noqa: E402
 from fixture import Process, Treatyd, check, check_equal, fetch, free_port, output, until  # noqa: E402
 from receipt_world import exchange  # noqa: E402
 from released import COMMIT, export, upgrade_packages  # noqa: E402
-from world import ROOT, World  # noqa: E402
+from world import NATIVE, ROOT, World, native_library  # noqa: E402
 
 SERVICES = {"python": "service-wsgi", "go": "service", "typescript": "service"}
 DATABASES = ("postgresql", "mysql")
@@ -66,7 +67,8 @@ class Version:
 
 def build_versions(build):
     old = output(ROOT + "/tests/abi/release", COMMIT, timeout=3600)
-    output("cmake", "--build", old + "/build", "--target", "treatyd", "treaty-proxy", "treaty_cli", timeout=3600)
+    targets = ["treatyd", "treaty-proxy", "treaty_cli", *["capture/native/all"] * NATIVE]
+    output("cmake", "--build", old + "/build", "--target", *targets, timeout=3600)
     released, upgraded = (export(Path(ROOT, "build", name)) for name in ("upgrade-from", "upgrade"))
     return Version(old + "/build", released), Version(build, upgrade_packages(upgraded))
 
@@ -283,12 +285,24 @@ class Deployment:
             standby.start().listening(standby.http)
         for account in ACCOUNTS:
             self.on_both(insert(account))
-        self.install_capture(old, "--service-role=shop", "--grant=agent")
+        self.library = native_library(old.treaty) if NATIVE else None
+        native = [f"--native-library={self.library}"] * NATIVE
+        self.install_capture(old, "--service-role=shop", "--grant=agent", *native)
+        self.check_extension()
         for site in self.sites:
             site.start(world, old, self.nodes)
 
     def install_capture(self, version, *options):
         return output(version.treaty, "at", "install", self.world.url("treaty"), *options)
+
+    def check_extension(self):
+        is_native = output("psql", "-XAt", self.world.url("treaty"), "-cSELECT treaty_at.is_native()")
+        check_equal("whether the extension serves a new session", is_native.strip() == "t", NATIVE)
+
+    def replace_library(self, new):
+        if NATIVE:
+            os.replace(native_library(new.treaty), self.library)
+            yield "the extension's file"
 
     def on_both(self, statement):
         return [row for db in DATABASES for row in self.world.sql[db](statement)]
@@ -311,6 +325,8 @@ class Deployment:
             yield "coordinator"
         yield from east.upgrade_proxies(new)
         yield from east.upgrade_packages(new)
+        if first is last:
+            yield from self.replace_library(new)
         check("rows are undecided", self.captured_rows())
         said = self.install_capture(new)
         # A release's functions keep their version until the first change after it.
@@ -318,6 +334,7 @@ class Deployment:
         check("the install upgrades the functions", "upgraded from version" in said or not has_changed, said)
         yield "capture's functions"
         if first is not last:
+            yield from self.replace_library(new)
             restart(last, new.treatyd, last.http)
             yield "standby"
             self.move_leadership(last)
@@ -328,6 +345,7 @@ class Deployment:
             yield "the old node leads after a crash"
             restart(first, new.treatyd, first.http)
             yield "old leader"
+        self.check_extension()
         yield from west.upgrade_packages(new)
         yield from west.upgrade_proxies(new)
         check("every callee has given a receipt", all(load.receipts[s] for s in east.services + west.services))

@@ -353,11 +353,13 @@ int agent_data_check(struct treaty_tx *tx, struct bytes application_data)
 	return rc == E_LIMIT ? rc : OK;
 }
 
+#define LOOKS_MAX 3
+
 /* Whoever looks needs a place in the queue, and a place has a transaction: one
  * for the time of the look. It has no branch, so it costs no forced write. */
-static int look_for_nobody(struct treaty *t, struct msg *m,
-			   const struct agent_pause *pause,
-			   struct agent_conflict *conflict)
+static int look_once(struct treaty *t, struct msg *m,
+		     const struct agent_pause *pause,
+		     struct agent_conflict *conflict)
 {
 	const uint64_t timeout_ms = t->agent->options.request_timeout_ms;
 	const struct msg begin = { .type = MSG_BEGIN,
@@ -381,6 +383,25 @@ static int look_for_nobody(struct treaty *t, struct msg *m,
 		call_forget(t, &end);
 	}
 	call_fini(&c);
+	return rc;
+}
+
+/* A restart of treatyd loses the look's transaction, which is not the caller's. So another one
+ * waits for the rest of the time. */
+static int look_for_nobody(struct treaty *t, struct msg *m,
+			   const struct agent_pause *pause,
+			   struct agent_conflict *conflict)
+{
+	const uint64_t until_ms = clock_ms() + m->wait_ms;
+	int rc = look_once(t, m, pause, conflict);
+
+	for (int i = 1; rc == E_NOTFOUND && i < LOOKS_MAX; i++) {
+		const uint64_t now_ms = clock_ms();
+
+		if (m->wait_ms > 0)
+			m->wait_ms = until_ms > now_ms ? until_ms - now_ms : 1;
+		rc = look_once(t, m, pause, conflict);
+	}
 	return rc;
 }
 

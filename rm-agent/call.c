@@ -4,6 +4,8 @@
 
 #include <stdio.h>
 
+#define RECONNECT_MS 1500 /* the dialer's longest pause, and a hello */
+
 /*
  * Of the calls that wait for their answers one does the loop's work: it reads
  * the socket itself, so that its answer comes without a hop through another
@@ -211,18 +213,22 @@ static void send_request(struct call *c, const struct msg *m,
 			 uint64_t timeout_ms)
 {
 	struct treaty *t = c->t;
-	uint64_t now = clock_ms();
+	uint64_t now = clock_ms(), left_ms;
 
 	/* A request that is written to a closed connection counts as sent. */
 	if (!t->agent->threaded)
 		loop_turn(t);
 	c->outage_ms = outage_before_ms(t->agent, m, now);
-	if (is_futile(c) || c->outage_ms > timeout_ms)
-		c->err = E_TIMEOUT;
-	else
-		c->err = session_request(t->agent->session, m,
-					 now + timeout_ms - c->outage_ms, c,
-					 now);
+	left_ms = is_futile(c) || c->outage_ms > timeout_ms
+			  ? 0
+			  : timeout_ms - c->outage_ms;
+	/* An xid can come from a treatyd that is back, before this connection is. Few are older. */
+	if (m->xid.len > 0 && left_ms < RECONNECT_MS)
+		left_ms = timeout_ms < RECONNECT_MS ? timeout_ms : RECONNECT_MS;
+	c->err = left_ms == 0 && c->outage_ms > 0
+			 ? E_TIMEOUT
+			 : session_request(t->agent->session, m, now + left_ms,
+					   c, now);
 	c->done = c->err != OK;
 	if (!c->done)
 		loop_flush(t);

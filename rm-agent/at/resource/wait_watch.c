@@ -9,12 +9,15 @@
 
 #include <stdio.h>
 
-#define POLL_MS         250
-#define QUIET_POLL_MS   500   /* of capture, while nobody waits */
-#define NOTICE_MS       200   /* a shorter statement or pause is not reported */
-#define VIEW_AGE_MS     150   /* below NOTICE_MS */
-#define RIGHTS_MS       5000  /* between two checks of the login's rights */
-#define CUT_LOG_MS      60000 /* between two warnings of a cut report */
+#define POLL_MS       250
+#define QUIET_POLL_MS 500   /* of capture, while nobody waits */
+#define NOTICE_MS     200   /* a shorter statement or pause is not reported */
+#define VIEW_AGE_MS   150   /* below NOTICE_MS */
+#define RIGHTS_MS     5000  /* between two checks of the login's rights */
+#define CUT_LOG_MS    60000 /* between two warnings of a cut report */
+/* How long a full view counts. After treatyd or any agent has started, the view is partial until
+ * every agent has reported, and outside writers must not fail for that. */
+#define COVERED_MS      (3 * (uint64_t)WAIT_REPORT_MS_MAX)
 #define QUIET_REPORT_MS (WAIT_REPORT_MS_MAX - QUIET_POLL_MS)
 
 static const struct wait_source *const sources[] = {
@@ -508,16 +511,19 @@ static void report(struct watcher *w, struct wait_poll *p)
 	w->had_rows = p->n_rows > 0;
 	w->sees_all = false;
 	if (agent_ask_detector(w->r->link.treatyd, &request, &p->arena,
-			       &reply) != OK)
+			       &reply) != OK) {
+		if (wait_watch_covers(w->r)) /* nothing is undone meanwhile */
+			w->r->watch.covers_until_ms = clock_ms() + COVERED_MS;
 		return;
+	}
 	buf_clear(&w->missed);
 	w->token = reply.count;
 	w->answered_ms = clock_ms();
 	w->sees_all = reply.existed;
-	w->r->watch.covers_until_ms =
-		w->sees_all && request.existed && !p->captured
-			? w->answered_ms + 2 * (uint64_t)WAIT_REPORT_MS_MAX
-			: 0;
+	if (!request.existed || p->captured)
+		w->r->watch.covers_until_ms = 0;
+	else if (w->sees_all)
+		w->r->watch.covers_until_ms = w->answered_ms + COVERED_MS;
 	carry_out(w, p, reply.detail);
 }
 

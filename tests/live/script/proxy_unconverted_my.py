@@ -99,8 +99,8 @@ def still_waits(answer: Future[Result]) -> None:
 # ---- waiting with row locks ----
 
 
-def is_watched() -> bool:
-    xid, callback = hold(SELL.format(1)), connect("", "BEGIN", PAY.format(1))
+def is_watched(through: Proxy = proxy) -> bool:
+    xid, callback = hold(SELL.format(1)), connect("", "BEGIN", PAY.format(1), through=through)
     answer = pool.submit(callback.query, RESTOCK.format(1))
     waits = not wait([answer], LONG_S).done
     w.finish(xid, "commit")
@@ -163,6 +163,39 @@ def it_gives_way_to_a_strangers_undo() -> None:
     check("it has not timed out", "would never end" in answer.result().message, answer.result())
     w.finish(xid, "commit")
     check_equal("the books", (stock(row), stock(910)), (9, 1))
+
+
+def it_outwaits_a_holder_across_a_restart_of_treatyd() -> None:
+    patient = w.proxy()  # its request_timeout outlasts the restart
+    until("treatyd sees every database", lambda: is_watched(patient))
+    for restarts_first in False, True:
+        row = next(rows)
+        xid = hold(SELL.format(row))
+        callback = connect("", "BEGIN", PAY.format(row), through=patient)
+        if restarts_first:
+            w.tc.stop(signal.SIGKILL)
+        answer = pool.submit(callback.query, RESTOCK.format(row))
+        if not restarts_first:
+            until("it waits", lambda: len(w.tc.api("transactions")["transactions"]) > 1)
+            w.tc.stop(signal.SIGKILL)
+        w.tc.start()
+        still_waits(answer)
+        w.finish(xid, "commit")
+        check_equal("the outside writer", answer.result().message, "")
+        callback.run("COMMIT")
+        check_equal("the stock", stock(row), 14)
+    patient.stop()
+
+
+def a_new_transaction_does_not_outrun_the_proxys_reconnect() -> None:
+    for _ in range(3):
+        row, client = next(rows), connect("")
+        stop_treatyd()
+        w.tc.start()
+        xid = w.begin()
+        client.run(f"SET treaty_xid = '{xid}'", SELL.format(row))
+        w.finish(xid, "commit")
+        check_equal("the stock", stock(row), 9)
 
 
 def without_the_detector_it_waits_a_second() -> None:
@@ -442,6 +475,8 @@ TOGETHER = [
     it_gives_way_to_a_strangers_undo,
 ]
 ALONE = [
+    it_outwaits_a_holder_across_a_restart_of_treatyd,
+    a_new_transaction_does_not_outrun_the_proxys_reconnect,
     without_the_detector_it_waits_a_second,
     a_login_works_while_treatyd_is_down,
     a_frozen_treatyd_fails_writes_at_once,

@@ -63,7 +63,8 @@ type Config struct {
 // keeps connections alive, so create one for the whole process.
 type Client struct {
 	servers      []string
-	answered     atomic.Value // the origin that answered last, a string
+	answered     atomic.Value           // the origin that answered last, a string
+	outage       atomic.Pointer[outage] // nil after an answer
 	token        func() (string, error)
 	application  string
 	retryTime    time.Duration

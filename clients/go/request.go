@@ -91,6 +91,24 @@ func (a attempt) maybeApplied() bool {
 	return a.sends > 1 || a.sends == 1 && !declined
 }
 
+// outage is a series of attempts that no coordinator has answered.
+type outage struct{ first, last time.Time }
+
+// noteOutage returns the outage's start. After a gap of the retry time, a failure starts a new outage.
+func (c *Client) noteOutage() time.Time {
+	now := time.Now()
+	next := outage{now, now}
+	if known := c.outage.Load(); known != nil && now.Sub(known.last) < c.retryTime {
+		next.first = known.first
+	}
+	c.outage.Store(&next)
+	return next.first
+}
+
+func (r request) begins() bool {
+	return r.path == "transactions" || r.path == "sagas" || r.path == "messages"
+}
+
 // do repeats a request until a coordinator answers it, and decodes the answer
 // into out. Once an attempt may have been applied, only an answer that states
 // the outcome prevents ErrUnknown.
@@ -102,12 +120,13 @@ func (c *Client) do(ctx context.Context, r request, out any) error {
 	failure := &Error{Kind: ErrUnavailable, Op: r.op, XID: r.xid, Key: r.key}
 	deadline := time.Now().Add(c.retryTime)
 	server, position := c.answered.Load().(string), 0
-	redirected, maybeApplied := false, false
+	redirected, maybeApplied, failures := false, false, 0
 	for backoff := backoffFirst; ctx.Err() == nil; {
 		a := c.send(ctx, server, path, r, body)
 		if a.status/100 == 2 {
 			if a.err = decodeAnswer(a.body, out); a.err == nil {
 				c.answered.Store(server)
+				c.outage.Store(nil)
 				return nil
 			}
 		}
@@ -117,6 +136,7 @@ func (c *Client) do(ctx context.Context, r request, out any) error {
 		}
 		if a.status/100 == 4 && a.status != http.StatusTooManyRequests && failure.Code != "" {
 			c.answered.Store(server)
+			c.outage.Store(nil)
 			failure.Kind = failure.classify(maybeApplied)
 			return failure
 		}
@@ -128,7 +148,17 @@ func (c *Client) do(ctx context.Context, r request, out any) error {
 		if seconds, err := strconv.ParseUint(a.header.Get("Retry-After"), 10, 31); err == nil && a.status == http.StatusTooManyRequests {
 			pause += time.Duration(seconds) * time.Second
 		}
-		if time.Until(deadline) < pause || !sleep(ctx, pause) {
+		left := time.Until(deadline)
+		if a.status == http.StatusTooManyRequests {
+			c.outage.Store(nil)
+		} else if ctx.Err() == nil {
+			outageEnd := c.noteOutage().Add(c.retryTime)
+			// If each new request waited in full, they would pile up in the application.
+			if failures++; failures >= len(c.servers) && r.begins() && !maybeApplied {
+				left = min(left, time.Until(outageEnd))
+			}
+		}
+		if left < pause || !sleep(ctx, pause) {
 			break
 		}
 		backoff = min(2*backoff, backoffMax)
@@ -189,7 +219,7 @@ func (c *Client) send(ctx context.Context, server, path string, r request, body 
 	if r.key != "" {
 		header.Set("Idempotency-Key", r.key)
 	}
-	if c.traceparent != nil && (r.path == "transactions" || r.path == "sagas" || r.path == "messages") {
+	if c.traceparent != nil && r.begins() {
 		// The coordinator ignores an invalid value, but net/http would fail the request.
 		if value := c.traceparent(ctx); value != "" && isPrintable(value) {
 			header.Set("Traceparent", value)

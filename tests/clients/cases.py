@@ -404,6 +404,22 @@ def a_coordinator_that_is_down_is_unavailable(s):
 
 
 @case
+def a_begin_fails_at_once_after_the_retry_time_without_a_coordinator(s):
+    relay, during = Relay(s.tc, transactions=[problem(503, "closing")] * 1000), []
+
+    def come_back(_):
+        during.extend(relay.seen)
+        relay.faults["transactions"][:] = [lambda forward: forward(), problem(503, "closing")]
+        return 200, {}, b"{}"
+
+    call = {"do": "call", "url": s.world.peer.on(come_back), "body": {}}
+    steps = *[catch(block())] * 20, call, block(), block()
+    *_, first, second = s.run(*steps, coordinator_url=[relay.url], retry_ms=2000)
+    assert 20 < len(during) < 50, f"{len(during)} attempts; each begin that waits in full makes five or more"
+    same([s.tc.outcome(first), s.tc.outcome(second)], ["Committed"] * 2)  # the second was retried
+
+
+@case
 def a_repeated_commit_that_reaches_no_coordinator_stays_unknown(s):
     """Unavailable would say that nothing was committed, but the first commit was."""
     (xid,) = s.run(block())

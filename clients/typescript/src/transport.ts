@@ -139,6 +139,8 @@ export class Transport {
 	readonly #https: https.Agent;
 	/** The node to try first: the one that responded last, if any did. */
 	#leader: string | undefined;
+	/** The first and the last attempt of a series that no coordinator has answered. */
+	#outage: { first: number; last: number } | undefined;
 
 	constructor(options: TreatyOptions) {
 		checkSettings(options);
@@ -180,11 +182,13 @@ export class Transport {
 				maybeApplied ||= last.sent;
 			} else if (last.status < 300 && asString(last.body?.['xid']) && asString(last.body?.['status'])) {
 				this.#leader = origin;
+				this.#outage = undefined;
 				return last.body as T;
 			} else {
 				maybeApplied ||= last.status !== 307 && (last.status < 400 || last.status >= 500);
 				xid ??= asString(last.body?.['xid']);
 			}
+			if (isFinal(last) || last.status === 429) this.#outage = undefined;
 			if (isFinal(last)) {
 				this.#leader = origin;
 				throw toError(request, last, maybeApplied, xid);
@@ -201,13 +205,27 @@ export class Transport {
 			origin = this.#servers[position]!;
 			const backoffMs = Math.min(50 * 2 ** failures++, 1000) * (0.5 + Math.random() / 2);
 			const delayMs = Math.max(backoffMs, retryAfterMs(last));
-			const retry = performance.now() + delayMs < deadline;
+			const outageEnd = last.status === 429 || request.signal?.aborted ? Infinity : this.#noteOutage() + this.#retryMs;
+			// If each new request waited in full, they would pile up in the application.
+			const endsEarly =
+				failures >= this.#servers.length &&
+				BEGIN_PATHS.includes(request.path) &&
+				(!maybeApplied || request.effect === 'none');
+			const retry = performance.now() + delayMs < (endsEarly ? Math.min(deadline, outageEnd) : deadline);
 			if (!retry || !(await sleep(delayMs, true, { signal: request.signal }).catch(() => false))) {
 				this.#leader = origin;
 				if (!maybeApplied || request.effect === 'none') request.signal?.throwIfAborted();
 				throw toError(request, last, maybeApplied, xid);
 			}
 		}
+	}
+
+	/** Returns the outage's start. After a gap of the retry time, a failure starts a new outage. */
+	#noteOutage(): number {
+		const now = performance.now();
+		const first = this.#outage && now - this.#outage.last < this.#retryMs ? this.#outage.first : now;
+		this.#outage = { first, last: now };
+		return first;
 	}
 
 	async #authorization(): Promise<http.OutgoingHttpHeaders> {

@@ -144,8 +144,8 @@ func (s *Scope) StartEffect(ctx context.Context, coordinator Coordinator) (*Effe
 	}
 	if err != nil {
 		effect.Undo()
-		err = fmt.Errorf("%w; %s must announce its work before it gives a receipt, so this service needs TREATY_COORDINATOR_URL and"+
-			" TREATY_TOKEN or TREATY_TOKEN_FILE, unless its caller lists it in TREATY_NO_RECEIPTS", err, e.route)
+		err = fmt.Errorf("%w; %s needs the coordinator to give a receipt. If that is running, set TREATY_COORDINATOR_URL"+
+			" and a token here, or list this service in its caller's TREATY_NO_RECEIPTS", err, e.route)
 		s.drop(err)
 		return nil, err
 	}

@@ -91,6 +91,7 @@ class Coordinator:
         self._settings = settings
         self._connections = Connections(partial(_tls_context, settings))
         self._leader: str | None = None
+        self._outage: tuple[float, float] | None = None  # the first and the last of the rounds without an answer
         self.application = settings.get("application")
         _ = self.no_receipts  # a malformed entry fails at startup
 
@@ -144,6 +145,13 @@ class Coordinator:
             headers["traceparent"] = traceparent
         return self._connections.request(url, payload, headers, timeout, lean=True)
 
+    def _note_outage(self, retry_time: float) -> float:
+        """Returns the outage's start. After a gap of the retry time, a failure starts a new outage."""
+        now, known = time.monotonic(), self._outage
+        first = known[0] if known and now - known[1] < retry_time else now
+        self._outage = first, now
+        return first
+
     async def request(
         self,
         io: AsyncIO,
@@ -167,14 +175,15 @@ class Coordinator:
         if stand_in := Coordinator.stand_in:
             return stand_in(action, path, payload, xid, key)
         timeout = within or RESPONSE_TIMEOUT + (members.get("wait_ms", 0) + members.get("lock_wait_ms", 0)) / 1000
-        deadline = time.monotonic() + (within or self._settings.get("retry_time", RETRY_TIME))
+        retry_time = self._settings.get("retry_time", RETRY_TIME)
+        deadline = time.monotonic() + (within or retry_time)
         # With asyncio, _send() runs in a thread that lacks the caller's context.
         traceparent = _traceparent() if path in _BEGIN_PATHS else None
         backoff, maybe_applied = BACKOFF_FIRST, False
         while True:
             queue = list(dict.fromkeys([self._leader or self._servers[0], *self._servers]))
             tried: set[str] = set()
-            pause = backoff * random.uniform(0.5, 1)
+            pause, end = backoff * random.uniform(0.5, 1), deadline
             while queue:
                 tried.add(server := queue.pop(0))
                 try:
@@ -185,6 +194,8 @@ class Coordinator:
                     maybe_applied |= error.sent and not harmless
                     failure = f"{server}: {error}"
                     continue
+                if reply.status < 300 or 400 <= reply.status < 500:
+                    self._outage = None
                 answer = reply.json()
                 document = answer if isinstance(answer, dict) else {}
                 if reply.status in (200, 201) and "xid" in document:
@@ -203,7 +214,12 @@ class Coordinator:
                     raise _rejection(action, reply.status, document, maybe_applied, xid, key)
                 else:
                     maybe_applied |= not harmless
-            if time.monotonic() + pause > deadline:
+            else:
+                outage_end = self._note_outage(retry_time) + retry_time
+                # If each new request waited in full, they would take all the application's threads.
+                if path in _BEGIN_PATHS and not maybe_applied:
+                    end = min(deadline, outage_end)
+            if time.monotonic() + pause > end:
                 if maybe_applied:
                     raise Unknown(
                         f"{action} may have been applied ({failure}); repeat the request to find out",

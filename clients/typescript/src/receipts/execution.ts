@@ -139,7 +139,7 @@ export class Execution {
 			// A request without a response may have arrived.
 			if (error instanceof UnavailableError) this.#coordinator = coordinator;
 			if (error instanceof Error && !(error instanceof TreatyError && error.transactionStatus)) {
-				const message = `${error.message}; ${this.request.route} needs the coordinator to give a receipt, so set TREATY_COORDINATOR_URL and TREATY_TOKEN here, or list this service in its caller's TREATY_NO_RECEIPTS`;
+				const message = `${error.message}; ${this.request.route} needs the coordinator to give a receipt. If that is running, set TREATY_COORDINATOR_URL and a token here, or list this service in its caller's TREATY_NO_RECEIPTS`;
 				Object.assign(error, { stack: error.stack?.replace(error.message, () => message), message });
 			}
 			throw error;

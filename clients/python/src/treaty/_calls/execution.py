@@ -84,8 +84,8 @@ async def _open(binding: Binding, execution: Execution, io: AsyncIO) -> None:
         binding.drop_work(error)
         if error.code != "wrong_state":
             error.args = (
-                f"{error}; to give receipts, this service needs TREATY_COORDINATOR_URL and a token."
-                " Otherwise list it in its caller's TREATY_NO_RECEIPTS",
+                f"{error}; this service needs the coordinator to give a receipt. If that is running,"
+                " set TREATY_COORDINATOR_URL and a token here, or list this service in its caller's TREATY_NO_RECEIPTS",
             )
         raise
     execution.is_open = True

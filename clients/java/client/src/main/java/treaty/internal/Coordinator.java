@@ -52,6 +52,10 @@ public final class Coordinator {
     private final ExecutorService reports =
             Executors.newThreadPerTaskExecutor(Thread.ofVirtual().name("treaty-report").factory());
     private volatile String answeredLast;
+    private volatile Outage outage; // null after an answer
+
+    /** The System.nanoTime() of the first and the last attempt of a series that no coordinator has answered. */
+    private record Outage(long first, long last) { }
 
     /** The client's options that its transports need. The application may be null. */
     public record Options(String application, boolean outside, NoReceipts noReceipts,
@@ -160,6 +164,7 @@ public final class Coordinator {
         int position = 0;
         boolean redirected = false;
         boolean maybeApplied = false;
+        int failures = 0;
         while (true) {
             Attempt attempt = attempt(server, request);
             int status = attempt.status();
@@ -167,11 +172,13 @@ public final class Coordinator {
             if (status / 100 == 2 && Scope.isXid(Json.text(attempt.body(), "xid"))
                     && Json.text(attempt.body(), "status") != null) {
                 answeredLast = server;
+                outage = null;
                 return attempt.body();
             }
             maybeApplied |= attempt.sent() && status != 307 && status / 100 != 4 && !request.harmless;
             if (status / 100 == 4 && status != 429 && Json.text(attempt.body(), "code") != null) {
                 answeredLast = server;
+                outage = null;
                 throw failure(request, attempt, maybeApplied, true);
             }
             String leader = status == 307 && !redirected ? Origins.of(attempt.header("Location")) : null;
@@ -185,13 +192,32 @@ public final class Coordinator {
             if (status == 429 && attempt.header("Retry-After").matches("\\d{1,9}")) {
                 pauseMs += 1000 * Long.parseLong(attempt.header("Retry-After"));
             }
-            if (TimeUnit.NANOSECONDS.toMillis(deadline - System.nanoTime()) < pauseMs || !Backoff.sleep(pauseMs)) {
+            long end = deadline;
+            if (status == 429) {
+                outage = null;
+            } else {
+                long outageEnd = noteOutage() + retryTime.toNanos();
+                // If each new request waited in full, they would take all the application's threads.
+                if (++failures >= servers.size() && BEGIN_PATHS.contains(request.path) && !maybeApplied) {
+                    end = Math.min(deadline, outageEnd);
+                }
+            }
+            if (TimeUnit.NANOSECONDS.toMillis(end - System.nanoTime()) < pauseMs || !Backoff.sleep(pauseMs)) {
                 throw failure(request, attempt, maybeApplied, false);
             }
             // The position advances by itself, so a standby that redirects to a dead leader cannot hide the others.
             position += servers.get(position % servers.size()).equals(server) ? 1 : 0;
             server = servers.get(position++ % servers.size());
         }
+    }
+
+    /** Returns the outage's start. After a gap of the retry time, a failure starts a new outage. */
+    private long noteOutage() {
+        long now = System.nanoTime();
+        Outage known = outage;
+        long first = known != null && now - known.last() < retryTime.toNanos() ? known.first() : now;
+        outage = new Outage(first, now);
+        return first;
     }
 
     private Attempt attempt(String server, Request request) {

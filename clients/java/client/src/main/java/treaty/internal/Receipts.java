@@ -147,8 +147,8 @@ public final class Receipts {
             coordinator.send(request(coordinator, key, "open"));
             openAt = coordinator;
         } catch (TreatyException e) {
-            String text = e.getMessage() + "; the caller of " + route + " asks for a receipt, so this service needs"
-                    + " TREATY_COORDINATOR_URL and a token, unless the caller lists it in TREATY_NO_RECEIPTS";
+            String text = e.getMessage() + "; " + route + " needs the coordinator to give a receipt. If that is running,"
+                    + " set TREATY_COORDINATOR_URL and a token here, or list this service in its caller's TREATY_NO_RECEIPTS";
             TreatyException failure = e instanceof UnavailableException
                     ? new UnavailableException(text, e.xid(), e.code(), e.getCause())
                     : "wrong_state".equals(e.code()) ? e : new RejectedException(text, e.xid(), e.code(), null);

@@ -166,7 +166,7 @@ def main() -> None:
         rate, *cpu_ms = map(statistics.median, zip(*own, strict=True))
         ratios = [a.cpu_ms / b.cpu_ms for a, b in zip(own, runs[language, next(iter(builds))], strict=True)]
         ratio = f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
-        lines.append([language, title, f"{rate:.0f}", *(f"{ms:.1f}" for ms in cpu_ms), ratio])
+        lines.append([language, title, f"{rate:.0f}", *(f"{ms:.1f}" for ms in cpu_ms), ratio if args.baseline else ""])
     headings = ["Language", "Build", "Commits/s", "CPU, ms", "Program", "Database server", "Treaty's daemons"]
     show(table([*headings, "CPU over the first build's"], lines), args.page, "booking figures")
 

@@ -249,7 +249,8 @@ FIGURES = (
 
 
 def table(headings, rows):
-    """In Markdown."""
+    """In Markdown, without the columns that are empty."""
+    headings, *rows = zip(*(column for column in zip(headings, *rows, strict=True) if any(column[1:])), strict=True)
     head, *body = ("| " + " | ".join(row) + " |" for row in [headings, *rows])
     return "\n".join([head, "|---" * len(headings) + "|", *body])
 

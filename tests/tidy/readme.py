@@ -8,7 +8,8 @@ comments behind a command), the same tables and the same links to files, and
 link to each other. The links of every page lead to a file, and to a heading in
 it, each file or folder that a page names is there, and docs/README.md leads to every
 page in docs/. Every column of a table has a heading, and every page that code, a
-man page or a dashboard names exists, with the heading if it names one.
+man page or a dashboard names exists, with the heading if it names one. The READMEs' figures
+are those of docs/reference/performance.md.
 """
 
 import glob
@@ -124,6 +125,30 @@ for name in naming.splitlines():
     wrong += ["%s: there is no %s" % (name, address) for address in
               sorted(set(re.findall(r"\bdocs/[a-z0-9/-]+\.md(?:#[\w-]+)?", text)))
               if not exists(address)]
+
+
+def rows(text):
+    return [line.strip("| ").split(" | ") for line in text.splitlines() if line.startswith("| ")]
+
+
+def headline_figures():
+    """The rows of the READMEs' table, and the numbers of the paragraph below it."""
+    page = read("docs/reference/performance.md")
+    measured = rows(page)
+    checkouts = [
+        [database, *(row[3] for row in measured if row[:2] == [database, "checkout"])]
+        for database in ("PostgreSQL", "MySQL")
+    ]
+    shares = [row[2] for row in rows(page.split("writers figures")[1])[2:]]
+    (rate,) = (int(row[2]) for row in measured if row[0] == "one AT branch")
+    return checkouts, [*shares, f"{round(rate, -3):,}", *re.findall(r"takes (\d+) MB when idle", page)]
+
+
+for name in PAGES:
+    table, below = re.search(r"(?m)^(\| PostgreSQL \| \d.*\n.*\n)\n(.*)", read(name)).groups()
+    copied = rows(table), re.findall(r"\d+(?:[.,]\d+)?", below)
+    if copied != headline_figures():
+        wrong.append(f"{name} has the figures {copied}, and performance.md has {headline_figures()}")
 
 for line in wrong:
     print(line)

@@ -576,12 +576,12 @@ static void test_a_name_that_does_not_resolve_is_not_called_silent(void **state)
 	log_until(&standby, "cannot be resolved", &log);
 	assert_non_null(strstr(strstr(buf_text(&log), "cannot be resolved"),
 			       "leader.invalid"));
-	assert_null(strstr(buf_text(&log), "is silent"));
+	assert_null(strstr(buf_text(&log), "cannot reach the coordinator"));
 
 	server_start_as(&down, "localhost");
 	server_stop(&down);
 	standby.leader = bytes_of(down.address);
-	log_until(&standby, "is silent", &log);
+	log_until(&standby, "cannot reach the coordinator", &log);
 	server_stop(&standby);
 	buf_fini(&log);
 }

@@ -267,6 +267,10 @@ static int print_result(struct admin *a, const struct install_options *o)
 	if (!capture_is_in_use(a->state.mode))
 		buf_put_text(&c->out, summary.has_undo_table ? changed_promises
 							     : first_install);
+	if (summary.has_row_security)
+		buf_put_text(
+			&c->out,
+			"The saved rows have row-level security, as your tables do, so the role of pg_dump needs BYPASSRLS.\n");
 	buf_put_text(&c->out, next_steps);
 	rc = cli_flush(c);
 	return rc == EXIT_OK ? install_summary_warn(c, &summary) : rc;

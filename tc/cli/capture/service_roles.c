@@ -45,7 +45,8 @@ int install_summary_read(struct install_summary *out, struct admin *a,
 		a->db,
 		"SELECT treaty_at.keeps_former_rows(), treaty_at.settings() ? 'service_roles',"
 		" EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attname = 'rollback_info'),"
-		" pg_catalog.current_database()",
+		" pg_catalog.current_database(), (SELECT relrowsecurity FROM pg_catalog.pg_class"
+		" WHERE oid = 'treaty_at.change'::pg_catalog.regclass)",
 		NULL, &a->cli->arena, &r);
 
 	if (rc != OK)
@@ -54,6 +55,7 @@ int install_summary_read(struct install_summary *out, struct admin *a,
 	s.has_service_role = bytes_equal(db_value(&r, 0, 1).data, BYTES("t"));
 	s.has_undo_table = bytes_equal(db_value(&r, 0, 2).data, BYTES("t"));
 	s.database = db_value(&r, 0, 3).data;
+	s.has_row_security = bytes_equal(db_value(&r, 0, 4).data, BYTES("t"));
 	s.needs_restart = s.reads_wait && capture_is_in_use(a->state.mode) &&
 			  (!a->state.wait_reads ||
 			   a->state.version < DEFAULT_READS_VERSION);

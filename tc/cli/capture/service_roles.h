@@ -21,6 +21,7 @@ struct install_summary {
 	struct bytes database;
 	bool reads_wait, has_service_role;
 	bool has_undo_table; /* the parser or Seata's client has served the database */
+	bool has_row_security; /* on the images, because a captured table has it */
 	bool needs_restart; /* this install has made the reads of running services wait */
 	struct service_role *roles; /* those of this install */
 	size_t n_roles;

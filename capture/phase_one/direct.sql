@@ -231,11 +231,11 @@ BEGIN
   IF NOT EXISTS (SELECT FROM pg_lock_status() l
                  WHERE l.pid = pg_backend_pid() AND l.mode = 'RowExclusiveLock'
                    AND treaty_at.treatment(l.relation) = 'internal') THEN
-    RAISE 'refused: this write to % has no xid, and treaty.strict is on', rel
+    RAISE 'refused: this write to % has no xid, and treaty.strict is on, so its code may have'
+      ' lost its context; run it in a global transaction, or mark it as outside', rel
       USING ERRCODE = 'feature_not_supported', HINT =
-        'The code may have lost its context. Run it in a global transaction, on a'
-        ' connection with Treaty''s hook. Mark a write that must never be undone as'
-        ' outside (libtreaty: treaty_outside()).'
+        'Its connection needs Treaty''s hook.'
+        ' A write that is marked as outside (libtreaty: treaty_outside()) is never undone.'
         ' See docs/guides/capture.md#strict-roles.'
         || CASE WHEN setting IS NULL THEN format(
           ' If this write is marked, its client must reconnect, because the role %I'

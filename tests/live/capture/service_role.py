@@ -183,8 +183,9 @@ def test_capture_enforces_what_the_admin_cannot_set(w: CaptureWorld) -> None:
     for text in DEBIT, "SELECT debit()", "TRUNCATE wallet", "INSERT INTO wallet VALUES (2)":
         web.fails(text, "0A000", "has no xid")
     refusal = web.attempt(DEBIT).error
-    check_equal("the cause", refusal["M"], "refused: this write to public.wallet has no xid, and treaty.strict is on")
-    remedies = "in a global transaction", "treaty_outside()", "capture.md#strict-roles", "must reconnect"
+    cause = "refused: this write to public.wallet has no xid, and treaty.strict is on, so its code may have lost its context"
+    check_equal("the message", refusal["M"], cause + "; run it in a global transaction, or mark it as outside")
+    remedies = "Treaty's hook", "treaty_outside()", "capture.md#strict-roles", "must reconnect"
     check("the remedies", all(words in refusal["H"] for words in remedies), refusal)
     web.sql("BEGIN; SET LOCAL treaty.strict = off; INSERT INTO wallet VALUES (2); COMMIT")
     web.fails("DELETE FROM wallet WHERE id = 2", "0A000")

@@ -193,6 +193,11 @@ int call_failed(const struct call *c, const char *what, struct bytes xid,
 			  (const char *)xid.data, treaty_error_text(c->err));
 }
 
+static bool starts_work(const struct msg *m)
+{
+	return m->type == MSG_BEGIN || m->type == MSG_SAGA_START;
+}
+
 /* How much of its timeout a request has lost to an outage that began before it. Statements that each
  * waited in full would keep their connections and row locks, until the application's pool is empty.
  * Only the agent's thread knows how long an outage has lasted. Locked. */
@@ -203,7 +208,7 @@ static uint64_t outage_before_ms(const struct agent *a, const struct msg *m,
 		m->type == MSG_LOCK_CHECK || m->type == MSG_REGISTER ||
 		(m->type == MSG_WORK && m->status == BRANCH_REGISTERED);
 
-	return a->threaded && is_of_write
+	return a->threaded && (is_of_write || starts_work(m))
 		       ? session_silent_ms(a->session, now_ms)
 		       : 0;
 }
@@ -222,8 +227,9 @@ static void send_request(struct call *c, const struct msg *m,
 	left_ms = is_futile(c) || c->outage_ms > timeout_ms
 			  ? 0
 			  : timeout_ms - c->outage_ms;
-	/* An xid can come from a treatyd that is back, before this connection is. Few are older. */
-	if (m->xid.len > 0 && left_ms < RECONNECT_MS)
+	/* treatyd can be back before this connection is. New work must not fail then, and an xid
+	 * may have come from it through another program. */
+	if ((m->xid.len > 0 || starts_work(m)) && left_ms < RECONNECT_MS)
 		left_ms = timeout_ms < RECONNECT_MS ? timeout_ms : RECONNECT_MS;
 	c->err = left_ms == 0 && c->outage_ms > 0
 			 ? E_TIMEOUT

@@ -151,8 +151,9 @@ struct treaty_options {
 
 	/* Workers that run phase two, at most 64. 0: no thread at all. */
 	uint32_t threads; /* 2 */
-	/* How long a call waits for the coordinator's answer. With threads, a branch or a
-	 * lock check fails at once after it has been unreachable for longer. */
+	/* How long a call waits for the coordinator's answer. With threads, once it has been
+	 * unreachable for longer, a write without an xid fails at once. A write with one, a
+	 * begin and a saga's start fail after 1.5 s, which is the time for one reconnect. */
 	uint32_t request_timeout_ms; /* 10 000 */
 	/* How long a branch waits for rows that another transaction holds,
 	 * where nothing else is said. */

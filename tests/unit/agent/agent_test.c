@@ -482,12 +482,37 @@ static void test_without_a_coordinator_nothing_is_claimed(void **state)
 	begun = now_ms();
 	assert_int_equal(treaty_begin(r.t, "a", 0, &tx), TREATY_E_TIMEOUT);
 	assert_in_range(now_ms() - begun, 140, 30000);
-	assert_says("begin: no answer from the coordinator within 150 ms");
+	assert_says("begin: no answer from the coordinator");
 	assert_null(treaty_current(r.t));
 	assert_int_equal(treaty_status(r.t, "h:1:1", &status),
 			 TREATY_E_TIMEOUT);
+	assert_says("no answer from the coordinator within 150 ms");
 	assert_int_equal(treaty_id_next(r.t, &id), TREATY_E_TIMEOUT);
 	assert_false(treaty_connected(r.t));
+	fake_start(&r.fake);
+	assert_true(fake_wait(&r.fake, MSG_HELLO, 1));
+	assert_int_equal(treaty_begin(r.t, "a", 0, &tx), TREATY_OK);
+	assert_int_equal(treaty_commit(tx), TREATY_OK);
+	assert_int_equal(treaty_release(tx), TREATY_OK);
+	rig_stop(&r);
+}
+
+static void test_a_begin_in_a_long_outage_waits_for_one_reconnect(void **state)
+{
+	struct treaty_tx *tx;
+	struct rig r;
+	int status;
+
+	(void)state;
+	rig_prepare(&r);
+	fake_stop(&r.fake);
+	r.options.request_timeout_ms = 1000;
+	rig_open(&r);
+	assert_int_equal(treaty_status(r.t, "h:1:1", &status),
+			 TREATY_E_TIMEOUT);
+	nap(500);
+	assert_int_equal(treaty_begin(r.t, "a", 0, &tx), TREATY_E_TIMEOUT);
+	assert_says("for longer than request_timeout; nothing was sent");
 	fake_start(&r.fake);
 	assert_true(fake_wait(&r.fake, MSG_HELLO, 1));
 	assert_int_equal(treaty_begin(r.t, "a", 0, &tx), TREATY_OK);
@@ -1460,6 +1485,8 @@ int main(void)
 		cmocka_unit_test(
 			test_a_stranger_that_knows_nothing_decides_nothing),
 		cmocka_unit_test(test_without_a_coordinator_nothing_is_claimed),
+		cmocka_unit_test(
+			test_a_begin_in_a_long_outage_waits_for_one_reconnect),
 		cmocka_unit_test(
 			test_requests_outlive_a_restart_of_the_coordinator),
 		cmocka_unit_test(

@@ -233,11 +233,13 @@ static void send_request(struct call *c, const struct msg *m,
 		left_ms = timeout_ms < RECONNECT_MS ? timeout_ms : RECONNECT_MS;
 	c->err = left_ms == 0 && c->outage_ms > 0
 			 ? E_TIMEOUT
-			 : session_request(t->agent->session, m, now + left_ms,
-					   c, now);
+			 : session_request(t->agent->session, m,
+					   now + timeout_ms, c, now);
 	c->done = c->err != OK;
-	if (!c->done)
-		loop_flush(t);
+	if (c->done)
+		return;
+	session_shorten(t->agent->session, now + left_ms);
+	loop_flush(t);
 }
 
 int call_wait(struct treaty *t, const struct msg *m, uint64_t timeout_ms,

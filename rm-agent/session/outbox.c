@@ -81,7 +81,7 @@ int outbox_add(struct outbox *o, const struct msg *m, uint64_t deadline_ms,
 		rc = stage(o, m, &p);
 	if (rc != OK)
 		return rc;
-	p->deadline_ms = deadline_ms;
+	p->deadline_ms = p->full_ms = deadline_ms;
 	p->patience_ms = patience_ms;
 	p->tag = tag;
 	p->queued = true;
@@ -90,6 +90,27 @@ int outbox_add(struct outbox *o, const struct msg *m, uint64_t deadline_ms,
 	heap_set(&o->due, &p->due, deadline_ms);
 	list_append(&o->fresh, &p->link);
 	return OK;
+}
+
+void outbox_shorten(struct outbox *o, struct pending *p, uint64_t deadline_ms)
+{
+	REQUIRE(p->queued && deadline_ms <= p->deadline_ms);
+	p->deadline_ms = deadline_ms;
+	heap_set(&o->due, &p->due, deadline_ms);
+}
+
+void outbox_restore(struct outbox *o)
+{
+	struct list *all[] = { &o->fresh, &o->waiting };
+
+	for (size_t i = 0; i < ARRAY_LEN(all); i++)
+		for (struct list *l = all[i]->next; l != all[i]; l = l->next) {
+			struct pending *p = of_link(l);
+
+			p->deadline_ms = p->full_ms;
+			if (p->queued)
+				heap_set(&o->due, &p->due, p->deadline_ms);
+		}
 }
 
 int outbox_add_done(struct outbox *o, const struct msg *m)

@@ -29,6 +29,7 @@ struct pending {
 	struct heap_node due;
 	uint64_t id;
 	uint64_t deadline_ms;
+	uint64_t full_ms;     /* the deadline before outbox_shorten() */
 	uint64_t patience_ms; /* until it is sent again */
 	bool sent;            /* at least once */
 	bool queued;          /* on fresh */
@@ -61,6 +62,10 @@ void outbox_fini(struct outbox *o);
 MUST_CHECK int outbox_add(struct outbox *o, const struct msg *m,
 			  uint64_t deadline_ms, uint64_t patience_ms,
 			  void *tag);
+/* Gives a request that was just added an earlier deadline, until outbox_restore(). */
+void outbox_shorten(struct outbox *o, struct pending *p, uint64_t deadline_ms);
+/* Gives each request its full deadline again. */
+void outbox_restore(struct outbox *o);
 MUST_CHECK int outbox_add_done(struct outbox *o, const struct msg *m);
 
 struct pending *outbox_find(const struct outbox *o, uint64_t id);

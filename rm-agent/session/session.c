@@ -214,9 +214,16 @@ static void greet(struct session *s, bool connected, uint64_t now_ms)
 		s->dead_at = now_ms + ms;
 }
 
+static void end_silence(struct session *s)
+{
+	if (s->silent_since_ms != NEVER)
+		outbox_restore(&s->outbox);
+	s->silent_since_ms = NEVER;
+}
+
 static void open_up(struct session *s, uint64_t now_ms)
 {
-	s->silent_since_ms = NEVER;
+	end_silence(s);
 	s->say_hello = s->say_answer = false;
 	s->hello_step_ms = HELLO_MS_MIN;
 	s->connect_step_ms = CONNECT_MS_MIN;
@@ -293,6 +300,12 @@ int session_request(struct session *s, const struct msg *m,
 	if (rc == OK)
 		s->last_id++;
 	return rc;
+}
+
+void session_shorten(struct session *s, uint64_t deadline_ms)
+{
+	outbox_shorten(&s->outbox, outbox_find(&s->outbox, s->last_id),
+		       deadline_ms);
 }
 
 int session_done(struct session *s, const struct msg *m)
@@ -526,7 +539,8 @@ int session_receive(struct session *s, struct bytes body, uint64_t now_ms)
 		return rc;
 	if (s->state == SESSION_READY) {
 		s->say_ping = s->say_ping && s->consumes;
-		s->dead_at = s->silent_since_ms = NEVER;
+		s->dead_at = NEVER;
+		end_silence(s);
 		s->ping_at = now_ms + s->beat_ms;
 		if (s->consumes && now_ms >= s->asked_ms + s->beat_ms)
 			ping(s, now_ms);

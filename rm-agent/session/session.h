@@ -117,6 +117,9 @@ void session_free(struct session *s); /* NULL is fine */
 MUST_CHECK int session_request(struct session *s, const struct msg *m,
 			       uint64_t deadline_ms, void *tag,
 			       uint64_t now_ms);
+/* The request that was just made ends at this earlier time, unless the coordinator
+ * answers anything before then. */
+void session_shorten(struct session *s, uint64_t deadline_ms);
 /* Answer a command; m->id is the command's. E_NOMEM, E_LIMIT: it is dropped,
  * the coordinator will ask again. */
 MUST_CHECK int session_done(struct session *s, const struct msg *m);

@@ -367,6 +367,33 @@ static void test_silence_is_noticed_by_an_unanswered_ping(void **state)
 	rig_stop(&r);
 }
 
+static void test_a_shortened_request_ends_early_only_in_silence(void **state)
+{
+	struct msg hello;
+	struct rig r;
+	int early, late;
+
+	(void)state;
+	rig_start(&r);
+	hello = sent(&r);
+	assert_int_equal(ask(&r, MSG_SAGA_START, 300, 400, &early), OK);
+	session_shorten(r.s, r.now + 10);
+	assert_int_equal(ask(&r, MSG_SAGA_START, 300, 400, &late), OK);
+	session_shorten(r.s, r.now + 20);
+	pass(&r, 10);
+	assert_done(&r, &early, E_TIMEOUT);
+	receive(&r, (struct msg){ .type = MSG_WELCOME,
+				  .level = LEVEL_OURS,
+				  .id = hello.id });
+	assert_int_equal(taken(&r).type, SESSION_WELCOMED);
+	assert_int_equal(sent(&r).type, MSG_SAGA_START);
+	pass(&r, 389);
+	assert_quiet(&r);
+	pass(&r, 1);
+	assert_done(&r, &late, E_UNKNOWN);
+	rig_stop(&r);
+}
+
 /* When the n-th wish to connect anew comes at most and at least, after the one
  * before. */
 static void assert_reconnects(struct rig *r, int n, bool flapping)
@@ -1161,6 +1188,8 @@ int main(void)
 		cmocka_unit_test(
 			test_a_stopping_coordinator_does_not_end_a_request),
 		cmocka_unit_test(test_silence_is_noticed_by_an_unanswered_ping),
+		cmocka_unit_test(
+			test_a_shortened_request_ends_early_only_in_silence),
 		cmocka_unit_test(
 			test_without_a_welcome_it_connects_anew_again_and_again),
 		cmocka_unit_test(

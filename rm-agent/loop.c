@@ -75,6 +75,7 @@ static void output(struct treaty *t, const struct session_output *out)
 	case SESSION_WELCOMED:
 		keep_coordinator(a, out->msg.coordinator);
 		a->n_welcomes++;
+		transport_note_hello(a->transport, false);
 		a->lock_keys_max = out->msg.lock_keys_max;
 		a->application_data_max = out->msg.application_data_max;
 		keep_beside(a, &out->msg);
@@ -89,13 +90,16 @@ static void output(struct treaty *t, const struct session_output *out)
 			 LOG_B("error", out->text));
 		break;
 	case SESSION_BYE:
+		transport_note_hello(a->transport,
+				     out->err == E_DENIED ||
+					     out->err == E_VERSION);
 		if (out->leader.len > 0) {
 			LOG_INFO("another coordinator leads, going there",
 				 LOG_S("from", transport_address(a->transport)),
 				 LOG_B("address", out->leader));
 			break;
 		}
-		LOG_WARN("the coordinator sends us away",
+		LOG_WARN("the coordinator has ended the connection",
 			 LOG_S("address", transport_address(a->transport)),
 			 LOG_S("code", err_name(out->err)),
 			 LOG_B("error", out->text));

@@ -1,5 +1,6 @@
 #include "rm-agent/transport.h"
 
+#include "base/backoff.h"
 #include "base/log.h"
 #include "rm-agent/net/dialer.h"
 #include "rm-agent/net/sp_stream.h"
@@ -10,7 +11,8 @@
 #include <unistd.h>
 
 #define ADDRESSES_MAX 16
-#define REDIAL_MS     50 /* after a connection was lost */
+#define REDIAL_MS     50   /* after a connection was lost */
+#define REDIAL_MS_MAX 1000 /* … and the hello denied again and again */
 /* Messages of a Seata cluster that one read hands out. */
 #define CLUSTER_READ_MAX 256
 
@@ -33,6 +35,7 @@ struct transport {
 	bool announced;    /* by transport_renewed() */
 	bool refused;      /* a connection ended before it was ready */
 	bool said_lost;
+	int denied_ms; /* the pause after a denied hello, or 0 */
 	struct tls_files tls_files;
 	struct buf tls_problem;
 
@@ -91,8 +94,15 @@ static int redial(struct transport *t, int delay_ms)
 static void connection_lost(struct transport *t)
 {
 	t->refused = !sp_stream_ready(&t->stream);
-	if (redial(t, REDIAL_MS) != OK)
+	if (redial(t, t->denied_ms ? t->denied_ms : REDIAL_MS) != OK)
 		t->refused = true;
+}
+
+void transport_note_hello(struct transport *t, bool is_denied)
+{
+	t->denied_ms = is_denied ? (int)backoff_next((uint64_t)t->denied_ms,
+						     REDIAL_MS, REDIAL_MS_MAX)
+				 : 0;
 }
 
 static void note_tls_problem(struct transport *t, const char *problem)

@@ -53,6 +53,10 @@ bool transport_receive(struct transport *t, struct bytes *body);
 /* True once for each new connection, after the transport_receive() that made it
  * ready for messages. */
 bool transport_renewed(struct transport *t);
+
+/* Reports the answer to a hello. Each denial in a row doubles the pause before the next
+ * connection, because only an operator can end it. */
+void transport_note_hello(struct transport *t, bool is_denied);
 /* True once for each address that was tried: nobody is there, and there is
  * another one to try. */
 bool transport_lost(struct transport *t);

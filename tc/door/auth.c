@@ -49,21 +49,24 @@ static int unsigned_hello(const struct agent_id *id,
 		return deny(why, "this connection was signed, so its hellos "
 				 "must be");
 	if (at->required)
-		return deny(why,
-			    "agents_auth is required: give the application a "
-			    "key (treaty key create) and the agent its file "
-			    "(option key_file or TREATY_KEY_FILE)");
+		return deny(
+			why,
+			"agents_auth is required: give the application a "
+			"key (treaty key create) and the agent its file "
+			"(--key-file, the option key_file or TREATY_KEY_FILE)");
 	if (agent_has_key(at->auth, m->application))
-		return deny(why,
-			    "this application has a key, so its agents must "
-			    "sign: give this one the key file (option "
-			    "key_file or TREATY_KEY_FILE)");
+		return deny(
+			why,
+			"this application has a key, so its agents must "
+			"sign: give this one the key file "
+			"(--key-file, the option key_file or TREATY_KEY_FILE)");
 	if (!keyless_admits(at->keyless, at->auth, m->application))
-		return deny(why,
-			    "this coordinator has application keys, so every "
-			    "program needs one: give the application a key "
-			    "(treaty key create) and the agent its file "
-			    "(option key_file or TREATY_KEY_FILE)");
+		return deny(
+			why,
+			"this coordinator has application keys, so every "
+			"program needs one: give the application a key "
+			"(treaty key create) and the agent its file "
+			"(--key-file, the option key_file or TREATY_KEY_FILE)");
 	return OK;
 }
 

@@ -6,6 +6,7 @@ usage: keyless.py TREATYD TREATY [--record | PART OF A CASE'S NAME …]
 --record writes the fixture; give it the treatyd of 0.9.0.
 """
 
+import itertools
 import json
 import os
 import shutil
@@ -15,10 +16,11 @@ import struct
 import subprocess
 import sys
 import tarfile
+from datetime import datetime
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from fixture import World, check, check_equal, output, select_cases, until  # noqa: E402
+from fixture import World, check, check_equal, free_port, output, select_cases, until  # noqa: E402
 
 FIXTURE = Path(__file__).parents[2] / "fakes/store_0_9_0_keys.tar.xz"
 HELLO, BEGIN, REGISTER, COMMIT, WELCOME = 1, 3, 4, 6, 64
@@ -95,6 +97,17 @@ def start_on_the_fixture(w: World, *flags: str) -> None:
     w.start(*flags)
 
 
+def a_refused_agent_backs_off(w: World) -> None:
+    w.start("--agents-auth=required")
+    database = f"postgresql://agent@127.0.0.1:{free_port()}/down"
+    argv = [w.program, "agent", "--coordinator", f"tcp://127.0.0.1:{w.agents}", "--database", database]
+    with subprocess.Popen(argv, stderr=subprocess.PIPE, text=True) as agent:
+        refusals = list(itertools.islice((line for line in agent.stderr or () if "--key-file" in line), 7))
+        agent.kill()
+    times = [datetime.fromisoformat(line.split()[0].removeprefix("time=")) for line in refusals]
+    check("the pauses double", len(times) == 7 and (times[-1] - times[0]).total_seconds() > 1.5, refusals)
+
+
 def the_first_key_is_confirmed_and_refuses_strangers(w: World) -> None:
     w.start()
     connected = Program(w, "stock")
@@ -168,6 +181,7 @@ def an_upgraded_store_that_requires_keys_has_served_nobody(w: World) -> None:
 
 
 CASES = (
+    a_refused_agent_backs_off,
     the_first_key_is_confirmed_and_refuses_strangers,
     a_key_from_a_file_refuses_strangers,
     an_upgraded_store_admits_what_it_has_served,

@@ -295,6 +295,9 @@ static int judge(struct cli *c, struct answer *a, bool order)
 		complain("log in with `treaty login USER`; on the "
 			 "coordinator's host, you can instead pass --data-dir "
 			 "as the user that runs treatyd");
+	if (a->status == 403 && c->token)
+		complain(
+			"to use another token, pass --token-file; the administrator's is the file `token` in treatyd's data_dir");
 	if (a->status == 401 && a->led && c->token)
 		complain("%s is a standby, and the cluster's leader does not "
 			 "accept this token: log in (treaty login USER), or "

@@ -395,7 +395,7 @@ static int check_no_write(struct at_gate *g, struct at_gate_scope scope,
 			"refused: the statement may write, and its code is not bound to a global transaction or to none; run it in a block or behind Treaty's middleware, carry the binding into threads and callbacks with bind() (Go: pass the context), or mark it with outside() (Go: treaty.Outside). For a job or migration, set TREATY_OUTSIDE=yes");
 	return at_fail(
 		g->at, E_STATE,
-		"refused: the statement may write, and this connection has not said in which global transaction; first SET treaty_xid or treaty_xid_once, to '' for none. TREATY_OUTSIDE=yes applies only to connections that have a package's hook");
+		"refused: the statement may write, and this connection has not said in which global transaction; a service needs Treaty's hook on it. To write outside, where nothing is undone, first run SET treaty_xid = ''; TREATY_OUTSIDE=yes needs the hook too");
 }
 
 bool at_gate_is_read_only(struct at_gate *g)

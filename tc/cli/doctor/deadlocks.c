@@ -93,8 +93,9 @@ static void check_parser_deadlocks(struct exam *e)
 		return;
 	}
 	if (bytes_has_prefix(lack, BYTES("nothing")))
-		doctor_add(d, DOCTOR_DEADLOCKS, FOUND_OK,
-			   "phase two's user can see and end lock waits");
+		doctor_add(
+			d, DOCTOR_DEADLOCKS, FOUND_OK,
+			"the login of its agent or proxy can see and end lock waits");
 	else
 		doctor_add(d, DOCTOR_DEADLOCKS, FOUND_UNCHECKED, "%s",
 			   lack.len > 0 ? "a query for the privileges failed"

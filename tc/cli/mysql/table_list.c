@@ -307,6 +307,6 @@ void table_list_print(struct admin *a, const struct table_list_result *r,
 	if (!r->is_enforced)
 		buf_put_text(
 			out,
-			"The list is pending until a proxy or agent has reported it to a treatyd that is up to date,\n"
+			"The list takes effect by itself, once a proxy or agent reaches an upgraded treatyd\n"
 			"and no other table has an undecided row.\n");
 }

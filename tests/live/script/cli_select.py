@@ -87,6 +87,8 @@ def empty_and_repeated_filters_are_refused(ann: dict[str, str]) -> None:
     same("a list takes both", listed("--text=", "--name=import", "--name=import"), {xid})
     w.good("token", "create", "both", "--scope", "read", "--scope", "service")
     same("a list adds up", sorted(w.api("tokens")["tokens"][0]["scopes"]), ["read", "service"])
+    w.good("token", "create", "shop", "--scope", "service", "--out", path := w.folder + "/shop.token")
+    same("a service's token", "pass --token-file" in w.treaty("tx", "list", TREATY_TOKEN_FILE=path).stderr, True)
     done = subprocess.run(
         [
             w.treatyd,

@@ -151,7 +151,7 @@ def by_delay(program: Path, database: Database, folder: Path, seconds: float, ro
     lines = ["| Added database latency | 64 clients × 8 in flight: tx/s | Single client: p50, ms |", "|---|---|---|"]
     for ms in DELAYS_MS:
         with (
-            Distance(program.parents[2], urlsplit(database.url).port, ms * 1000) as far,
+            Distance(program.parents[1], urlsplit(database.url).port, ms * 1000) as far,
             running(Server("delay-%d" % ms, program, folder, *database.settings(port=far.port))) as server,
         ):
             many, alone = cells(server, (MANY, ALONE), seconds, rounds)

@@ -22,18 +22,25 @@ def statements(n):
 
 def age(db, orders):
     """Leaves the dead rows of that many orders of other rows, and those of an agent's rounds at 50 orders a second."""
+    each = f"generate_series(1, {orders}) n"
+    tables = "unnest('{stock,customer,orders,orders}'::regclass[]) rel"
     for table, rows, values in (
         (
-            "change (xid, local_xact, changed, rel, lock, old_key, new_key, old_image, new_image)",
-            orders,
-            "'old:1:' || n, pg_current_xact_id(), now(), unnest('{stock,customer,orders,orders}'::regclass[]),"
-            " hashint8extended(n, 0) & -2, ROW(-n), ROW(-n), ROW(-n, 'an image', 0), ROW(-n, 'an image', 1)",
+            "change (xid, local_xact, changed, rel, lock, old_key, new_key, old_image, new_image, layout, tag1)",
+            f"(SELECT rel, treaty_at.layout_of(rel) AS layout FROM {tables} OFFSET 0) t, {each}",
+            "'old:1:' || n, pg_current_xact_id(), now(), rel,"
+            " hashint8extended(n, 0) & -2, ROW(-n), ROW(-n), ROW(-n, 'an image', 0), ROW(-n, 'an image', 1),"
+            " layout, treaty_at.tag_of((-n)::text, nullif(layout, 0))",
         ),
-        ("branch", orders, "'old:1:' || n, pg_current_xact_id(), 0, true, '{}'"),
-        ("former", orders, "unnest('{stock,customer,orders}'::regclass[]), pg_current_xact_id(), NULL, ROW(-n, 0)"),
-        ("uncovered", orders // 250, "array_fill(1::oid, '{400}'), '{}', now() - n * interval '5s'"),
+        ("branch", each, "'old:1:' || n, pg_current_xact_id(), 0, true, '{}'"),
+        ("former", each, "unnest('{stock,customer,orders}'::regclass[]), pg_current_xact_id(), NULL, ROW(-n, 0)"),
+        (
+            "uncovered",
+            f"generate_series(1, {orders // 250}) n",
+            "array_fill(1::oid, '{400}'), '{}', now() - n * interval '5s'",
+        ),
     ):
         db.root.sql(
-            f"INSERT INTO treaty_at.{table} SELECT {values} FROM generate_series(1, {rows}) n;"
+            f"INSERT INTO treaty_at.{table} SELECT {values} FROM {rows};"
             f"DELETE FROM treaty_at.{table.split()[0]} WHERE xmin = pg_current_xact_id()::xid"
         )

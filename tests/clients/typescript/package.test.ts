@@ -415,7 +415,7 @@ await test('a message gets a delivery that its local transaction computed', asyn
 	assert.equal(state.branches?.length, 1);
 });
 
-// A real server without capture refuses the SET.
+// A real server without capture refuses the SET. On MySQL, the hook then names the missing proxy.
 for (const [name, open] of Object.entries(styles(env('POSTGRESQL_URL'), env('MYSQL_URL')))) {
 	await test(`a failed SET stops its statement: ${name}`, async (t) => {
 		const style = await open();
@@ -427,7 +427,7 @@ for (const [name, open] of Object.entries(styles(env('POSTGRESQL_URL'), env('MYS
 				[A, B, undefined].map((xid) =>
 					assert.rejects(
 						under(xid, () => style.run([insert(id)], local)),
-						/treaty_xid_once/,
+						style.db === 'mysql' ? /is writable, and has no proxy/ : /treaty_xid_once/,
 					),
 				),
 			);

@@ -1,5 +1,5 @@
 cmake_minimum_required(VERSION 4.4)
-project(treaty VERSION 0.9.0 LANGUAGES C
+project(treaty VERSION 0.10.0 LANGUAGES C
         DESCRIPTION "Distributed-transaction coordinator and agent library")
 
 # Inside another project (add_subdirectory, FetchContent) only the library is

@@ -4,7 +4,7 @@
 
   <groupId>invalid.treaty</groupId>
   <artifactId>treaty-parent</artifactId>
-  <version>0.9.0</version>
+  <version>0.10.0</version>
   <packaging>pom</packaging>
   <description>Client for Treaty, a distributed-transaction coordinator</description>
   <licenses>

@@ -10,7 +10,7 @@ x-confined: &confined
 
 x-service: &service
   <<: *confined
-  image: treaty-sample:0.9.0
+  image: treaty-sample:0.10.0
   volumes: ["credentials:/credentials:ro"]
   depends_on:
     treatyd: {condition: service_healthy}
@@ -20,20 +20,20 @@ x-service: &service
 # Installs capture for the roles of banks.sql. A second run changes nothing.
 x-capture: &capture
   <<: *confined
-  image: treaty:0.9.0
+  image: treaty:0.10.0
   depends_on:
     postgres: {condition: service_healthy}
 
 services:
   credentials:
     <<: *confined
-    image: treaty-sample:0.9.0
+    image: treaty-sample:0.10.0
     command: [sample-credentials]
     volumes: ["credentials:/credentials"]
 
   treatyd:
     <<: *confined
-    image: treaty:0.9.0
+    image: treaty:0.10.0
     environment:
       TREATY_COORDINATOR: treatyd:7090
       TREATY_ADMIN_PASSWORD_FILE: /credentials/admin-password
@@ -69,7 +69,7 @@ services:
 
   agent: # runs phase two in both databases
     <<: *service
-    image: treaty:0.9.0
+    image: treaty:0.10.0
     entrypoint: [treaty, agent, run]
     environment:
       TREATY_PROXY_DATABASE: postgresql://agent@postgres/bank_a postgresql://agent@postgres/bank_b

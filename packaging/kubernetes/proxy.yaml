@@ -38,7 +38,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       initContainers:
         - name: treaty-proxy
-          image: REGISTRY/treaty:0.9.0
+          image: REGISTRY/treaty:0.10.0
           restartPolicy: Always # a native sidecar: it starts before the service, and stops after it
           command: [/usr/bin/treaty, proxy]
           envFrom: [{configMapRef: {name: order-proxy}}]
@@ -101,7 +101,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: treaty-agent
-          image: REGISTRY/treaty:0.9.0
+          image: REGISTRY/treaty:0.10.0
           command: [/usr/bin/treaty, agent, run]
           envFrom: [{configMapRef: {name: order-proxy}}]
           ports: [{name: proxy-metrics, containerPort: 7093}]

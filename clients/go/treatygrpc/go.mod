@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	google.golang.org/grpc v1.86.0
-	treaty.invalid/treaty v0.9.0
+	treaty.invalid/treaty v0.10.0
 )
 
 require (

@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	treaty.invalid/treaty v0.9.0
+	treaty.invalid/treaty v0.10.0
 )
 
 require (

@@ -4,7 +4,7 @@
   <parent>
     <groupId>invalid.treaty</groupId>
     <artifactId>treaty-parent</artifactId>
-    <version>0.9.0</version>
+    <version>0.10.0</version>
   </parent>
   <artifactId>treaty-spring-boot-starter</artifactId>
 

@@ -17,9 +17,9 @@
 /* The release of these headers; treaty_version() gives that of the loaded library.
  * TREATY_VERSION_NUMBER is for #if: release
  * 1.2.3 has the number 1002003. */
-#define TREATY_VERSION       "0.9.0"
+#define TREATY_VERSION       "0.10.0"
 #define TREATY_VERSION_MAJOR 0
-#define TREATY_VERSION_MINOR 9
+#define TREATY_VERSION_MINOR 10
 #define TREATY_VERSION_PATCH 0
 #define TREATY_VERSION_NUMBER                                                  \
 	(TREATY_VERSION_MAJOR * 1000000 + TREATY_VERSION_MINOR * 1000 +        \

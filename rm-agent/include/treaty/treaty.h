@@ -93,7 +93,7 @@ enum treaty_error {
 	TREATY_E_ROLLED_BACK = -18, /* the transaction is rolled back */
 };
 
-/* The version of this library, e.g. "0.9.0". */
+/* The version of this library, e.g. "0.10.0". */
 TREATY_API const char *treaty_version(void);
 
 /* A short sentence for a code. Never NULL. */

@@ -4,11 +4,6 @@
 
 #include <unistd.h>
 
-/* A build after release 0.9.0 has that number until the next release. The leader must tell
- * the two apart before it stores a scope that the release cannot read. */
-#define NODE_VERSION                                                           \
-	(strcmp(TREATY_VERSION, "0.9.0") == 0 ? "0.9.0+next" : TREATY_VERSION)
-
 int member_init(struct member *m, const struct mem *mem,
 		const struct config *config)
 {
@@ -86,7 +81,7 @@ int member_join(struct member *m, const struct source *source,
 		const char *agents, const char *http, struct loop *loop,
 		struct buf *error)
 {
-	struct election_config own = { .version = NODE_VERSION,
+	struct election_config own = { .version = TREATY_VERSION,
 				       .coordinator = coordinator,
 				       .lease_ms = config->lease_ms };
 	struct store_group *group;

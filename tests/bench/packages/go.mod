@@ -5,7 +5,7 @@ go 1.27.0
 require (
 	github.com/go-sql-driver/mysql v1.11.0
 	github.com/jackc/pgx/v5 v5.14.1
-	treaty.invalid/treaty v0.9.0
+	treaty.invalid/treaty v0.10.0
 )
 
 require (

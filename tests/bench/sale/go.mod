@@ -3,8 +3,8 @@ module treaty.invalid/sale
 go 1.27.0
 
 require (
-	treaty.invalid/treaty v0.9.0
-	treaty.invalid/treaty/treatypgx v0.9.0
+	treaty.invalid/treaty v0.10.0
+	treaty.invalid/treaty/treatypgx v0.10.0
 )
 
 require (

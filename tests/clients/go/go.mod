@@ -15,8 +15,8 @@ require (
 	gorm.io/driver/mysql v1.6.1
 	gorm.io/driver/postgres v1.6.3
 	gorm.io/gorm v1.31.2
-	treaty.invalid/treaty v0.9.0
-	treaty.invalid/treaty/treatypgx v0.9.0
+	treaty.invalid/treaty v0.10.0
+	treaty.invalid/treaty/treatypgx v0.10.0
 )
 
 require (

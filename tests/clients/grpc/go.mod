@@ -5,8 +5,8 @@ go 1.27.0
 require (
 	github.com/jackc/pgx/v5 v5.14.1
 	google.golang.org/grpc v1.86.0
-	treaty.invalid/treaty v0.9.0
-	treaty.invalid/treaty/treatygrpc v0.9.0
+	treaty.invalid/treaty v0.10.0
+	treaty.invalid/treaty/treatygrpc v0.10.0
 )
 
 require (

@@ -541,7 +541,7 @@ static void put_cluster(void *, struct buf *out)
 #define NODE(name, version, state)                                             \
 	"{\"node\":\"" name "\",\"state\":\"" state                            \
 	"\",\"version\":\"" version "\"}"
-#define LEADER NODE("a", "0.9.0+next", "leader")
+#define LEADER NODE("a", "0.10.0", "leader")
 
 static void test_a_new_scope_waits_until_no_node_runs_0_9_0(void **state)
 {

@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/go-sql-driver/mysql v1.11.0
-	treaty.invalid/treaty v0.9.0
+	treaty.invalid/treaty v0.10.0
 )
 
 require filippo.io/edwards25519 v1.2.0 // indirect

@@ -677,8 +677,7 @@ static const struct {
 	{ "token set",
 	  "usage: treaty token set ID --scope SCOPE[,SCOPE] [--reason TEXT]\n"
 	  "\n"
-	  "Replace the scopes of an API token, with immediate effect. This also removes\n"
-	  "an inherited grant, with which an old token reaches the work of all services.\n"
+	  "Replace the scopes of an API token, with immediate effect.\n"
 	  "\n"
 	  "  --scope SCOPES      as for token create\n"
 	  "  -r, --reason TEXT   reason for the audit log\n" },

@@ -216,7 +216,7 @@ int capture_report_verdicts(const struct capture_report *r,
 	if (rc == OK && capture_is_too_old(r->state.version))
 		rc = add_missing(
 			out, arena,
-			BYTES("the functions of capture are older than 0.9.0, so its clients refuse the database"),
+			BYTES("the functions of capture are older than 0.10.0, so its clients refuse the database"),
 			BYTES("run \"treaty at install\" again, which is safe under load"));
 	for (size_t i = 0; rc == OK && i < r->problems.n_rows; i++)
 		if (is_fatal(r, i))

@@ -82,13 +82,6 @@ void doctor_add_unanswered(struct doctor *d, enum finding_code code,
 			   const char *scope, const struct answer *a);
 void doctor_check_coordinator(struct doctor *d);
 
-/* ---- grants.c ---- */
-
-/* Of all tokens and keys, which takes the scope admin. */
-void doctor_check_grants(struct doctor *d);
-/* Reports that the service's own token has the grant. */
-void doctor_add_own_grant(struct doctor *d);
-
 /* ---- environment.c ---- */
 
 void doctor_check_environment(struct doctor *d);

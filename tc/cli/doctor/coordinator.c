@@ -141,23 +141,20 @@ static void check_receipts(struct doctor *d, const cJSON *setup)
 
 static void check_agent_keys(struct doctor *d, const cJSON *setup)
 {
-	const bool surveys = json_flag(setup, "keyless_survey");
 	const cJSON *keyless = json_member(setup, "keyless_applications");
 	const cJSON *name;
 
 	if (json_flag(setup, "agents_auth_required") ||
-	    (json_flag(setup, "has_keys") && !surveys &&
+	    (json_flag(setup, "has_keys") &&
 	     cJSON_GetArraySize(keyless) == 0)) {
 		doctor_add(d, DOCTOR_AGENTS_AUTH, FOUND_OK,
 			   "each agent needs a key");
 		return;
 	}
-	if (surveys || !json_flag(setup, "has_keys")) {
+	if (!json_flag(setup, "has_keys")) {
 		doctor_add(
 			d, DOCTOR_AGENTS_AUTH, FOUND_WARNING,
-			"a program that reaches the agents' port can impersonate an application that has no key%s",
-			surveys ? ", until treatyd has run for ten minutes after the upgrade"
-				: "");
+			"a program that reaches the agents' port can impersonate an application that has no key");
 		doctor_fix(
 			d,
 			"give each agent a key (treaty key create), and restart treatyd with",
@@ -369,7 +366,6 @@ void doctor_check_coordinator(struct doctor *d)
 		variable);
 	check_tls(d);
 	check_settings(d);
-	doctor_check_grants(d);
 	check_hold(d);
 	check_store(d);
 	check_abandoned_xa(d);

@@ -1,18 +1,8 @@
 #include "tc/cli/doctor/checks.h"
 
-#include "base/conf/compat.h"
 #include "tc/cli/token.h"
 
 #include <stdlib.h>
-
-static void check_compat(struct doctor *d)
-{
-	if (!compat_refusal())
-		return;
-	doctor_add(d, DOCTOR_COMPAT, FOUND_PROBLEM,
-		   "the service refuses to start: %s", compat_refusal());
-	doctor_fix(d, "after those steps, run", "unset " COMPAT_VARIABLE);
-}
 
 static bool token_may(const cJSON *me, const char *action)
 {
@@ -79,15 +69,12 @@ static void check_token(struct doctor *d)
 			d,
 			"run this as treatyd's admin, and give the service the file in TREATY_TOKEN_FILE",
 			"treaty token create \"$SERVICE\" --scope service --out service.token");
-	if (json_flag(a.json, "inherited_grant"))
-		doctor_add_own_grant(d);
 	answer_free(&a);
 }
 
 void doctor_check_environment(struct doctor *d)
 {
 	d->subject = "Environment";
-	check_compat(d);
 	check_token(d);
 	if (!bytes_equal(bytes_of(getenv("TREATY_OUTSIDE")), BYTES("yes"))) {
 		doctor_add(d, DOCTOR_OUTSIDE, FOUND_OK,

@@ -3,7 +3,6 @@
 #include "tc/cli/say.h"
 
 static const char *const code_names[DOCTOR_CODES] = {
-	[DOCTOR_COMPAT] = "compat",
 	[DOCTOR_TOKEN] = "token",
 	[DOCTOR_OUTSIDE] = "outside",
 	[DOCTOR_COORDINATOR] = "coordinator",
@@ -11,7 +10,6 @@ static const char *const code_names[DOCTOR_CODES] = {
 	[DOCTOR_RECEIPT_TARGETS] = "receipt_targets",
 	[DOCTOR_UNMATCHED_RECEIPT_TARGET] = "unmatched_receipt_target",
 	[DOCTOR_AGENTS_AUTH] = "agents_auth",
-	[DOCTOR_INHERITED_GRANT] = "inherited_grant",
 	[DOCTOR_WEBHOOK] = "webhook",
 	[DOCTOR_HOLD] = "hold",
 	[DOCTOR_STORE_REPLICATION] = "store_replication",
@@ -57,7 +55,9 @@ bool doctor_ignore(struct doctor *d, const char *name)
 			return true;
 		}
 	}
-	return false;
+	/* No check has these codes any more, but a deployment may still name them. */
+	return strcmp(name, "compat") == 0 ||
+	       strcmp(name, "inherited_grant") == 0;
 }
 
 const char *doctor_text(struct doctor *d, struct buf *b)

@@ -21,7 +21,6 @@ enum finding_status {
 
 /* Their names are a released interface; docs/operate/doctor.md lists them. */
 enum finding_code {
-	DOCTOR_COMPAT,
 	DOCTOR_TOKEN,
 	DOCTOR_OUTSIDE,
 	DOCTOR_COORDINATOR,
@@ -29,7 +28,6 @@ enum finding_code {
 	DOCTOR_RECEIPT_TARGETS,
 	DOCTOR_UNMATCHED_RECEIPT_TARGET,
 	DOCTOR_AGENTS_AUTH,
-	DOCTOR_INHERITED_GRANT,
 	DOCTOR_WEBHOOK,
 	DOCTOR_HOLD,
 	DOCTOR_STORE_REPLICATION,

@@ -26,8 +26,6 @@ static struct bytes scopes_of(struct cli *c, const cJSON *token)
 		buf_put_text(&b, b.len ? " " : "");
 		buf_put(&b, bytes_of(cJSON_GetStringValue(item)));
 	}
-	if (json_flag(token, "inherited_grant"))
-		buf_put_text(&b, " (inherited grant)");
 	return buf_bytes(&b);
 }
 

@@ -63,8 +63,6 @@ static struct bytes reach_of(const cJSON *key)
 {
 	if (json_flag(key, "backoffice"))
 		return BYTES("all (backoffice)");
-	if (json_flag(key, "inherited_grant"))
-		return BYTES("inherited grant");
 	return BYTES("own");
 }
 

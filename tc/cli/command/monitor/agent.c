@@ -52,16 +52,6 @@ static void cell_ago(struct table *t, const cJSON *agent, const char *member)
 		table_span(t, json_count(agent, member));
 }
 
-static struct bytes state(const cJSON *agent)
-{
-	if (json_member(agent, "health"))
-		return json_string(agent, "health");
-	/* treatyd 0.9.0 */
-	return json_flag(agent, "suspect") ? BYTES("unresponsive")
-	       : json_string(agent, "failing_since").len > 0 ? BYTES("failing")
-							     : BYTES("healthy");
-}
-
 static bool is_ill(const cJSON *agent)
 {
 	return json_flag(agent, "suspect") ||
@@ -73,10 +63,7 @@ static void print_unserved(struct cli *c, const cJSON *answer)
 	static const char *const heads[] = { "NO AGENT CONNECTED", "WAITING",
 					     "OVERDUE", "APPLICATION",
 					     "SINCE" };
-	/* treatyd 0.9.0 has only the second. */
-	const cJSON *all = json_member(answer, json_member(answer, "unserved")
-						       ? "unserved"
-						       : "missing");
+	const cJSON *all = json_member(answer, "unserved");
 	const cJSON *one;
 	struct table t;
 
@@ -168,7 +155,7 @@ static void print_agents(struct cli *c, const cJSON *answer)
 		table_cell(&t, json_flag(a, "url")
 				       ? BYTES("(HTTP)")
 				       : json_string(a, "application"));
-		table_cell(&t, state(a));
+		table_cell(&t, json_string(a, "health"));
 		table_cell(&t, json_string(a, "address"));
 		table_cell(&t, json_string(a, "version"));
 		cell_ago(&t, a, "connected_ms");
@@ -254,7 +241,7 @@ static void line_span(struct cli *c, const char *name, const cJSON *agent,
 
 static void print_connection(struct cli *c, const cJSON *agent)
 {
-	line(c, "state", state(agent));
+	line(c, "state", json_string(agent, "health"));
 	line(c, "address", json_string(agent, "address"));
 	line(c, "version", json_string(agent, "version"));
 	line(c, "key", json_string(agent, "key_id"));

@@ -77,12 +77,12 @@ RUFF = [
     "--ignore=B028,B904",
 ]
 # Every function says its types; old modules that it imports need not.
+# requirements.txt has each library that the files import, or its stubs.
 MYPY = [
     "--config-file=",
     "--cache-dir=/dev/null",
     "--no-error-summary",
     "--follow-imports=silent",
-    "--ignore-missing-imports",
     "--disallow-untyped-defs",
     "--disallow-incomplete-defs",
     "--check-untyped-defs",
@@ -247,9 +247,10 @@ def lint_python(root, build, files):
     product = [f for f in files if not f.startswith("tests/")]
     # These have modules with the same names as others, so mypy must see them apart.
     apart = [f for f in product if f.startswith("packaging/")]
-    for group in (apart, [f for f in product if f not in apart]):
-        if group:
-            yield run([tools + "/mypy", *MYPY, *group], root)
+    if apart:
+        yield run([tools + "/mypy", *MYPY, *apart, f"{HERE}/../python_env.py"], root)
+    if rest := [f for f in product if f not in apart]:
+        yield run([tools + "/mypy", *MYPY, *rest], root)
 
 
 def lint_typescript(root, build, files):

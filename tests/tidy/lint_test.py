@@ -90,6 +90,13 @@ CASES = {
             "[assignment]",
             "#!/usr/bin/env python3\nx: int = 1\n",
         ),
+        (
+            "samples/c.py",  # needs the types of a library that the package hooks
+            "import psycopg\n\npsycopg.connect().comit()\n",
+            "[attr-defined]",
+            "import psycopg\n\npsycopg.connect().commit()\n",
+        ),
+        ("samples/d.py", "import missing\n\nmissing.f()\n", "[import-not-found]", "import os\n\nos.getpid()\n"),
         ("tests/a.py", "def f(x=[]):\n    return x\n", "B006", "def f(x):\n    return x\n"),
     ],
     "typescript": [

@@ -123,11 +123,17 @@ def test_a_block_must_end_its_own_local_transaction(
 ) -> None:
     engine = treaty.sqlalchemy.install(create_engine("sqlite://"))
     write = text("INSERT INTO t VALUES (1)")
+
+    def commit_and_read() -> None:
+        session.execute(write)
+        session.commit()
+        session.execute(text("SELECT 1"))
+
     with engine.connect() as db:
         db.execute(text("CREATE TABLE t (n)"))
         db.execute(write) if in_fixture else db.commit()
         session = Session(db, join_transaction_mode="create_savepoint")
-        client.retry("commits", lambda: (session.execute(write), session.commit(), session.execute(text("SELECT 1"))))
+        client.retry("commits", commit_and_read)
         session.rollback()
         with pytest.raises(treaty.RolledBack, match="still open"):
             client.retry("forgets", lambda: session.execute(write))
@@ -158,6 +164,10 @@ def test_a_savepoint_that_has_only_read_is_no_fixture(treaty_test: Recorder, cli
         db.begin_nested()
         session = Session(db, join_transaction_mode=mode)
 
+        def commit() -> None:
+            session.execute(write)
+            session.commit()
+
         def write_nested() -> None:
             with session.begin_nested():
                 session.execute(write)
@@ -168,7 +178,7 @@ def test_a_savepoint_that_has_only_read_is_no_fixture(treaty_test: Recorder, cli
                 client.retry("after a login", forgets)
             session.rollback()
         session.execute(text("SELECT * FROM t"))
-        client.retry("commits", lambda: (session.execute(write), session.commit()))
+        client.retry("commits", commit)
         session.execute(write)
         client.retry("after a fixture's write", lambda: session.execute(write))
 

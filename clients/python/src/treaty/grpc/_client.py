@@ -183,8 +183,9 @@ def _relay(rpc: _Rpc, messages: Iterator[Any]) -> Iterator[Any]:
             rpc.finish(grpc.StatusCode.OK, cause=_HIDDEN_TRAILERS)
         rpc.raise_error()
     except grpc.RpcError as error:
-        if isinstance(error, grpc.Call):
-            _note_status(rpc, error)
+        call = error  # gRPC's own errors are calls too, which its type stubs rule out
+        if isinstance(call, grpc.Call):
+            _note_status(rpc, call)
         raise
     finally:
         rpc.finish(grpc.StatusCode.CANCELLED)

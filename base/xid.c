@@ -4,17 +4,8 @@
 
 static bool parse_number(const uint8_t *p, size_t len, uint64_t *number)
 {
-	uint64_t v = 0;
-
-	if (len == 0 || len > 19 || p[0] == '0')
-		return false;
-	for (size_t i = 0; i < len; i++) {
-		if (p[i] < '0' || p[i] > '9')
-			return false;
-		v = v * 10 + (uint64_t)(p[i] - '0');
-	}
-	*number = v;
-	return v <= INT64_MAX;
+	return len > 0 && p[0] != '0' &&
+	       decimal_read((struct bytes){ p, len }, INT64_MAX, number);
 }
 
 int xid_parse(struct bytes text, struct bytes *coordinator, uint64_t *number)

@@ -1,3 +1,4 @@
+#include "base/decimal.h"
 #include "sqlparse/parser.h"
 
 /*
@@ -48,18 +49,13 @@ static size_t order_position(const struct parser *p, size_t token)
 {
 	const struct token *t = &p->tokens[token];
 	const struct bytes digits = token_text(p, t);
-	size_t position = 0;
+	uint64_t position;
 
 	if (t->kind != T_NUMBER || digits.len > 4 ||
 	    (token + 1 < p->pos && t[1].kind != T_COMMA && t[1].word != W_ASC &&
 	     t[1].word != W_DESC && t[1].word != W_NULLS))
 		return 0;
-	for (size_t i = 0; i < digits.len; i++) {
-		if (digits.data[i] < '0' || digits.data[i] > '9')
-			return 0;
-		position = 10 * position + (size_t)(digits.data[i] - '0');
-	}
-	return position;
+	return decimal_read(digits, SIZE_MAX, &position) ? position : 0;
 }
 
 static bool order_clause(struct parser *p, struct sql_statement *out)

@@ -1,5 +1,6 @@
 #include "undo/record_json.h"
 
+#include "base/decimal.h"
 #include "undo/json.h"
 #include "undo/mysql_text.h"
 
@@ -206,19 +207,10 @@ static const cJSON *member(const cJSON *node, const char *name)
 static int get_number(const cJSON *node, uint64_t *out)
 {
 	const char *p = cJSON_GetStringValue(node);
-	uint64_t v = 0;
 
-	if (!p || !*p || (p[0] == '0' && p[1]))
+	if (!p || (p[0] == '0' && p[1]))
 		return E_CORRUPT;
-	for (; *p; p++) {
-		uint64_t digit = (uint64_t)(uint8_t)*p - '0';
-
-		if (digit > 9 || v > (UINT64_MAX - digit) / 10)
-			return E_CORRUPT;
-		v = 10 * v + digit;
-	}
-	*out = v;
-	return OK;
+	return decimal_read(bytes_of(p), UINT64_MAX, out) ? OK : E_CORRUPT;
 }
 
 /* Which of the names it is; 0 if none (place 0 is never used). */

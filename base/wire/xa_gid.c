@@ -16,18 +16,8 @@ _Static_assert(XA_BQUAL_MAX <= XA_PART_MAX, "a bqual fits");
 
 static bool number_of(struct bytes text, uint64_t *out)
 {
-	*out = 0;
-	if (text.len == 0 || text.len > 20 ||
-	    (text.data[0] == '0' && text.len > 1))
-		return false;
-	for (size_t i = 0; i < text.len; i++) {
-		uint64_t digit = (uint64_t)text.data[i] - '0';
-
-		if (digit > 9 || *out > (UINT64_MAX - digit) / 10)
-			return false;
-		*out = *out * 10 + digit;
-	}
-	return true;
+	return (text.len < 2 || text.data[0] != '0') &&
+	       decimal_read(text, UINT64_MAX, out);
 }
 
 int xa_gid_make(struct xa_gid *out, struct bytes xid, uint64_t branch,

@@ -1,5 +1,7 @@
 #include "brokers/redis/options.h"
 
+#include "base/bytes.h"
+#include "base/decimal.h"
 #include "brokers/redis/tls.h"
 
 #include <stdio.h>
@@ -21,19 +23,16 @@ bool redis_address_read(struct redis_address *out, struct bytes text)
 {
 	const uint8_t *colon = memrchr(text.data, ':', text.len);
 	struct bytes host = text;
-	long long port = 0;
+	uint64_t port;
 
 	if (!colon)
 		return false;
 	host.len = (size_t)(colon - text.data);
-	for (size_t i = host.len + 1; i < text.len; i++) {
-		if (text.data[i] < '0' || text.data[i] > '9' || port > 65535)
-			return false;
-		port = port * 10 + (text.data[i] - '0');
-	}
+	if (!decimal_read(bytes_from(text, host.len + 1), UINT16_MAX, &port))
+		return false;
 	if (host.len > 2 && host.data[0] == '[' && colon[-1] == ']')
 		host = (struct bytes){ host.data + 1, host.len - 2 };
-	return redis_address_set(out, host, port) &&
+	return redis_address_set(out, host, (long long)port) &&
 	       !strpbrk(out->host, " \t/@[]");
 }
 

@@ -1,6 +1,7 @@
 #include "undo/repair/typed_value.h"
 
 #include "base/bytes.h"
+#include "base/decimal.h"
 #include "base/json.h"
 #include "base/utf8.h"
 #include "undo/decimal.h"
@@ -34,13 +35,10 @@ static struct bytes take_digits(struct bytes *text)
 static int take_integer(struct bytes *text, size_t min, size_t max)
 {
 	const struct bytes digits = take_digits(text);
-	int n = 0;
 
 	if (digits.len < min || digits.len > max)
 		return -1;
-	for (size_t i = 0; i < digits.len; i++)
-		n = n * 10 + (digits.data[i] - '0');
-	return n;
+	return (int)decimal_prefix(digits);
 }
 
 static struct bytes trim_end(struct bytes text, char c)

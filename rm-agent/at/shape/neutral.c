@@ -1,3 +1,5 @@
+#include "base/bytes.h"
+#include "base/decimal.h"
 #include "base/myclient/myclient.h"
 #include "base/os/library_call.h"
 #include "rm-agent/at/dispatch/engine.h"
@@ -317,18 +319,13 @@ const char *treaty_result_name(const struct treaty_result *r, size_t column)
 static int64_t to_number(struct value v)
 {
 	bool minus = v.data.len && v.data.data[0] == '-';
-	uint64_t n = 0, limit = (uint64_t)INT64_MAX + minus;
+	uint64_t n, limit = (uint64_t)INT64_MAX + minus;
 
 	/* PostgreSQL and MySQL make a sum of integers an exact number. */
 	if (v.type != VALUE_INT && v.type != VALUE_NUMBER)
 		return 0;
-	for (size_t i = minus; i < v.data.len; i++) {
-		uint64_t digit = (uint64_t)(v.data.data[i] - '0');
-
-		if (digit > 9 || n > (limit - digit) / 10)
-			return 0;
-		n = n * 10 + digit;
-	}
+	if (!decimal_read(bytes_from(v.data, minus), limit, &n))
+		return 0;
 	return minus ? (int64_t)(0 - n) : (int64_t)n;
 }
 

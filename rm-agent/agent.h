@@ -152,7 +152,9 @@ struct agent_conflict {
 	/* With OK, after a check of shared keys: see struct reply in tc/core/core_request.h. */
 	bool undo_precedes_begin;
 	uint64_t undo_age_us;
-	bool knows_scans; /* else it has found each scan free, as 0.9.0 does */
+	/* False for treatyd 0.9.0, which finds each scan free. Its welcome equals that of 0.10.0,
+	 * so an agent cannot refuse it. */
+	bool knows_scans;
 };
 
 struct agent_branch {
@@ -261,7 +263,7 @@ MUST_CHECK int agent_lock_check(struct treaty *t, struct treaty_tx *tx,
  *
  * Codes of all of them, besides their own: E_TIMEOUT (nothing was sent),
  * E_UNKNOWN (sent, no answer: ask again, or ask what is there), E_VERSION (the
- * coordinator is older than 0.9.0), E_INVALID, E_LIMIT, E_CLOSED, E_DENIED, E_NOMEM.
+ * coordinator is too old), E_INVALID, E_LIMIT, E_CLOSED, E_DENIED, E_NOMEM.
  */
 
 struct agent_message {

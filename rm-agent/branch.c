@@ -405,20 +405,6 @@ static int look_for_nobody(struct treaty *t, struct msg *m,
 	return rc;
 }
 
-/* The transaction of look_for_nobody() is younger than the statement, so its begin proves nothing.
- * And treatyd 0.9.0 does not know .outside_of, so there the statement passes as in that release. */
-static int adapt_to_outside(const struct treaty_tx *tx, int rc,
-			    struct agent_conflict *c)
-{
-	if (rc != OK && c->holder[0] &&
-	    strcmp(c->holder, tx->outside_of) == 0) {
-		*c = (struct agent_conflict){ .undo_age_us = UINT64_MAX };
-		rc = OK;
-	}
-	c->undo_precedes_begin = false;
-	return rc;
-}
-
 int agent_lock_check(struct treaty *t, struct treaty_tx *tx,
 		     struct bytes resource, const struct bytes *lock_keys,
 		     size_t n_lock_keys, size_t n_shared_keys, uint64_t wait_ms,
@@ -456,10 +442,6 @@ int agent_lock_wait(struct treaty *t, struct treaty_tx *tx,
 	} else if (tx && tx->outside && wait_ms == 0 && !t->agent->seata) {
 		rc = ask_locks(t, &m, "check global locks", NULL, NULL, pause,
 			       conflict);
-		/* 0.9.0 tells the time of a rollback only to a transaction. */
-		if (rc == OK && conflict && n_shared_keys > 0 &&
-		    n_shared_keys == n_lock_keys && conflict->undo_age_us == 0)
-			rc = look_for_nobody(t, &m, pause, conflict);
 	} else if (tx && !tx->outside) {
 		rc = tx_begin_now(tx);
 		m.xid = bytes_of(tx->xid);
@@ -469,8 +451,9 @@ int agent_lock_wait(struct treaty *t, struct treaty_tx *tx,
 	} else {
 		rc = look_for_nobody(t, &m, pause, conflict);
 	}
-	if (tx && tx->outside && conflict && !t->agent->seata)
-		rc = adapt_to_outside(tx, rc, conflict);
+	/* The transaction of look_for_nobody() is younger than the statement, so its begin proves nothing. */
+	if (tx && tx->outside && conflict)
+		conflict->undo_precedes_begin = false;
 	if (rc == E_UNKNOWN)
 		rc = E_TIMEOUT; /* a question leaves nothing behind */
 	handle_leave(t);

@@ -24,7 +24,7 @@
  *
  * A scan is a list of groups of marks, and of ranges of ordinals' marks. It meets a branch that has
  * a mark of each group and of each range.
- * A lock check names a scan by a shared key, which an older treatyd finds free.
+ * A lock check names a scan by a shared key, which treatyd 0.9.0 finds free (see .knows_scans).
  *
  * Pure.
  */

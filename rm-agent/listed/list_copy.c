@@ -120,7 +120,7 @@ int list_copy_report(struct list_copy *c, struct db *db, struct treaty *t,
 {
 	const uint64_t welcome = agent_welcomes(t);
 	struct msg report = { .type = MSG_WAITERS, .name = bytes_of(database) };
-	bool is_confirmed = true, is_known = true, is_answered;
+	bool is_confirmed = true, is_answered;
 	enum list_state state;
 	struct arena arena;
 	uint64_t next;
@@ -140,7 +140,6 @@ int list_copy_report(struct list_copy *c, struct db *db, struct treaty *t,
 		report.resource = bytes_of(*resources);
 		rc = agent_ask_detector(t, &report, &arena, &reply);
 		is_answered = rc == OK || rc == E_STATE;
-		is_known &= reply.count > 0;
 		is_confirmed &= reply.count == report.count && reply.existed;
 		if (reply.count > next)
 			next = reply.count + 1;
@@ -160,11 +159,7 @@ int list_copy_report(struct list_copy *c, struct db *db, struct treaty *t,
 			rc = agent_fail(E_IO, "reading " LISTED_TABLE ": %s",
 					db_error(db)->message);
 	}
-	return rc == OK && !is_known
-		       ? agent_fail(
-				 E_STATE,
-				 "treatyd does not take the list, so every write needs treatyd; upgrade it from 0.9.0")
-		       : rc;
+	return rc;
 }
 
 uint64_t list_copy_get(struct list_copy *c, struct treaty *t,

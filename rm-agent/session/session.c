@@ -465,7 +465,7 @@ static void welcome(struct session *s, const struct msg *m, struct bytes body,
 	rc = proof_welcome(&s->proof, m->signature, &why);
 	if (rc == OK && m->level < LEVEL_OLDEST) {
 		rc = E_VERSION;
-		why = "treatyd is older than 0.9.0; upgrade it first, through 0.9.0, as the changelog describes";
+		why = "treatyd is too old for this agent; upgrade it first, one release at a time, as the changelog describes";
 	}
 	if (rc != OK) {
 		distrust(s, rc, why, now_ms);

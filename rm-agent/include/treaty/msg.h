@@ -52,7 +52,7 @@
  *    configuration allows it (docs/guides/messages.md).
  *
  * Codes of all calls here besides their own: TREATY_E_TIMEOUT (nothing was
- * sent), TREATY_E_VERSION (the coordinator is older than 0.9.0),
+ * sent), TREATY_E_VERSION (the coordinator is too old),
  * TREATY_E_INVALID, TREATY_E_LIMIT, TREATY_E_CLOSED, TREATY_E_DENIED,
  * TREATY_E_NOMEM.
  */

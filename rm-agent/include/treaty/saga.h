@@ -460,7 +460,7 @@ TREATY_API void treaty_saga_graph_deadline(struct treaty_saga_graph *g,
 TREATY_API void treaty_saga_graph_long_deadline(struct treaty_saga_graph *g,
 						uint64_t deadline_ms);
 /* A value that is absent fails its step, and a reference to a step that is not
- * awaited is refused. Only treatyd 0.9.0 and older need this call for that. */
+ * awaited is refused. That is the default, so no program needs this call. */
 TREATY_API void treaty_saga_graph_strict(struct treaty_saga_graph *g);
 /* Of the steps that have none of their own. */
 TREATY_API void treaty_saga_graph_retry(struct treaty_saga_graph *g,

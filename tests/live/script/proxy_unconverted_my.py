@@ -3,7 +3,7 @@
 
 usage: proxy_unconverted_my.py SOURCE_DIR TREATYD TREATY TREATY_PROXY [CASE…]
 
-The oracles are the tables, read directly. With OLD_BIN, the folder of 0.9.0's programs, a further case mixes releases.
+The oracles are the tables, read directly.
 With RECORD, a_branch_may_lock_only_listed_tables writes the fixture.
 """
 
@@ -233,9 +233,9 @@ def start_treatyd(*options: str) -> None:
         until("the proxy is back", lambda p=p: not connect("", through=p).query("DELETE FROM item WHERE id = 0").error)
 
 
-def is_refused(text: str, table: str, through: Proxy = proxy) -> bool:
+def is_refused(text: str, table: str) -> bool:
     xid = w.begin()
-    message = connect(xid, through=through).query(text).message
+    message = connect(xid).query(text).message
     w.finish(xid, "rollback")
     return f"the table {table} is not listed" in message
 
@@ -442,32 +442,6 @@ def an_uninstall_lists_every_table() -> None:
     start_treatyd()
 
 
-def releases_mix() -> None:
-    old = Path(os.environ["OLD_BIN"])
-    set_list(LISTED)
-    ours, w.proxy_program = w.proxy_program, str(old / "treaty-proxy")
-    released = w.proxy()
-    w.proxy_program = ours
-    check("a branch of 0.9.0's proxy", is_refused(LOGIN.format(1), "member", released))
-    w.tc.stop(signal.SIGKILL)
-    ours, w.tc.treatyd = w.tc.treatyd, str(old / "treatyd")
-    start_treatyd()
-    row, xid = next(rows), w.begin()
-    connect(xid, LOGIN.format(row), through=released)
-    answer = pool.submit(connect("").query, LOGIN.format(row))
-    still_waits(answer)
-    check_equal("the list", state_of_list(), "pending")
-    w.tc.stop(signal.SIGKILL)
-    w.tc.treatyd = ours
-    answer.result()
-    start_treatyd()
-    still_waits(answer := pool.submit(connect("").query, LOGIN.format(row)))
-    w.finish(xid, "rollback")
-    check_equal("the outside writer", answer.result().error, CONFLICT)
-    until("treatyd enforces the list", lambda: state_of_list() == "enforced")
-    released.stop()
-
-
 TOGETHER = [
     a_writer_with_row_locks_outwaits_a_holder,
     it_gives_way_to_its_holder,
@@ -489,7 +463,6 @@ ALONE = [
     a_longer_list_waits_for_forwarded_statements,
     a_restored_database_replaces_the_list,
     an_uninstall_lists_every_table,
-    *([releases_mix] if "OLD_BIN" in os.environ else []),
 ]
 selected = select_cases(TOGETHER + ALONE, sys.argv[5:])
 until("treatyd has told the proxy that it sees every database", is_watched)

@@ -419,12 +419,12 @@ static void test_a_coordinator_before_0_9_0_is_refused(void **state)
 	/* Until it is noticed that another one is there. */
 	while (treaty_msg_prepare(r.t, &o, &m) != TREATY_E_VERSION)
 		;
-	assert_says("treatyd is older than 0.9.0; upgrade it first");
+	assert_says("treatyd is too old for this agent; upgrade it first");
 	/* The pause before the next connection may outlast the rig's timeout. */
 	while ((rc = treaty_begin(r.t, "a", 0, &tx)) == TREATY_E_TIMEOUT)
 		;
 	assert_int_equal(rc, TREATY_E_VERSION);
-	assert_says("treatyd is older than 0.9.0; upgrade it first");
+	assert_says("treatyd is too old for this agent; upgrade it first");
 	rig_stop(&r);
 	assert_int_equal(fake_seen(&r.fake, MSG_BEGIN), 0);
 }

@@ -931,7 +931,7 @@ static void test_a_coordinator_before_0_9_0_gets_no_request(void **state)
 		rig_start(&r);
 		assert_int_equal(ask(&r, MSG_BEGIN, 0, 5000, &a), OK);
 		hello = sent(&r);
-		assert_int_equal(hello.level, 9);
+		assert_int_equal(hello.level, 10);
 		receive(&r, (struct msg){ .type = MSG_WELCOME,
 					  .id = hello.id,
 					  .level = level });
@@ -943,14 +943,17 @@ static void test_a_coordinator_before_0_9_0_gets_no_request(void **state)
 		rig_stop(&r);
 	}
 
-	rig_start(&r);
-	assert_int_equal(ask(&r, MSG_BEGIN, 0, 5000, &a), OK);
-	receive(&r, (struct msg){ .type = MSG_WELCOME,
-				  .id = sent(&r).id,
-				  .level = LEVEL_OURS + 7 });
-	assert_int_equal(taken(&r).type, SESSION_WELCOMED);
-	assert_int_equal(sent(&r).type, MSG_BEGIN);
-	rig_stop(&r);
+	/* treatyd 0.10.0 states 9. */
+	for (uint64_t level = 9; level <= LEVEL_OURS + 7; level++) {
+		rig_start(&r);
+		assert_int_equal(ask(&r, MSG_BEGIN, 0, 5000, &a), OK);
+		receive(&r, (struct msg){ .type = MSG_WELCOME,
+					  .id = sent(&r).id,
+					  .level = level });
+		assert_int_equal(taken(&r).type, SESSION_WELCOMED);
+		assert_int_equal(sent(&r).type, MSG_BEGIN);
+		rig_stop(&r);
+	}
 }
 
 static void send_on(struct rig *r, struct bytes leader)

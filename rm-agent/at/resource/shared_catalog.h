@@ -44,7 +44,7 @@ struct shared_facts {
 	bool reads_server;
 };
 
-/* MySQL: the last scan of all foreign keys of the server; see image/split_probe.h. */
+/* MySQL: the last scan of all foreign keys of the server; see image/description.c. */
 struct foreign_list {
 	atomic_bool in_use; /* set by the one connection that owns the rest */
 	uint64_t checksum;

@@ -1,5 +1,4 @@
 /* treaty-proxy: AT for any client of PostgreSQL, MySQL and MariaDB. */
-#include "base/conf/compat.h"
 #include "base/credential.h"
 #include "base/log.h"
 #include "base/os/clock.h"
@@ -9,9 +8,11 @@
 #include "proxy/dev/dev.h"
 #include "proxy/metrics.h"
 #include "proxy/phase_two.h"
+#include "proxy/proxy.h"
 #include "proxy/run/run.h"
 #include "proxy/signals.h"
-#include "proxy/undeclared.h"
+#include "rm-agent/at/capture/agent/state.h"
+#include "rm-agent/at/check/check.h"
 
 #include <errno.h>
 #include <signal.h>
@@ -193,6 +194,79 @@ static int run_daemon(struct proxy *p, struct buf *why)
 	return status;
 }
 
+/* ---- --check-config ---- */
+
+static void put_refusal(struct buf *out, const char *database,
+			struct bytes what, struct bytes remedy)
+{
+	buf_printf(out, "database %s: refused: %.*s\n    fix: %.*s\n", database,
+		   SPAN(what), SPAN(remedy));
+}
+
+static int put_database(struct buf *out, const struct proxy_config *c,
+			const char *name, struct db *db, struct arena *arena)
+{
+	const struct check_options options = {
+		.undo_table = c->at.undo_table,
+		.safe_tables = c->safe_tables,
+		.version_columns = c->version_columns,
+		.data_columns = c->data_columns,
+	};
+	struct check_report report = { 0 };
+	struct db_result rows = { 0 };
+	struct capture_state state;
+	int rc = capture_read_state(db, &state);
+
+	if (rc != OK)
+		return rc;
+	if (!capture_is_in_use(state.mode))
+		rc = at_check(db, &options, arena, &report);
+	else if (capture_is_too_old(state.version))
+		buf_printf(
+			out,
+			"database %s: its upgrade by \"treaty at install\" lists the writes that need a declaration\n",
+			name);
+	else
+		rc = capture_query(db, "SELECT * FROM treaty_at.undeclared()",
+				   NULL, arena, &rows);
+	if (rc != OK)
+		return rc;
+	for (const struct check_undeclared *u = report.undeclared; u;
+	     u = u->next)
+		put_refusal(out, name, u->what, u->remedy);
+	for (size_t i = 0; i < rows.n_rows; i++)
+		put_refusal(out, name, db_value(&rows, i, 0).data,
+			    db_value(&rows, i, 1).data);
+	return OK;
+}
+
+/* Appends the writes that are refused until they are declared, or why a database was not read. */
+static void put_undeclared_writes(struct buf *out, const struct proxy *p)
+{
+	for (size_t i = 0; i < p->n_databases; i++) {
+		const struct database_url *url = &p->databases[i].url;
+		struct db_error error = { 0 };
+		struct db *db = NULL;
+		struct arena arena;
+		int rc = db_open(&db, &mem_heap, url->dsn, &error);
+
+		arena_init(&arena, &mem_heap, 0);
+		if (rc == OK)
+			rc = put_database(out, p->config, url->name, db,
+					  &arena);
+		if (rc != OK)
+			buf_printf(
+				out,
+				"database %s: its tables were not checked: %s\n",
+				url->name,
+				rc == E_NOMEM ? "out of memory"
+					      : (db ? db_error(db) : &error)
+							->message);
+		arena_fini(&arena);
+		db_free(db);
+	}
+}
+
 /* proxy_init() has checked the rest. */
 static int check_config(struct proxy *p, struct buf *why)
 {
@@ -206,11 +280,13 @@ static int check_config(struct proxy *p, struct buf *why)
 	buf_init(&report, &p->config->arena.as_mem);
 	buf_init(&masked, &p->config->arena.as_mem);
 	if (!c->is_agent)
-		undeclared_put_report(&report, p);
+		put_undeclared_writes(&report, p);
 	credential_put(&masked, buf_bytes(&report));
 	(void)printf("%sconfiguration is good\n", buf_text(&masked));
 	return EXIT_SUCCESS;
 }
+
+/* ---- the command line ---- */
 
 /* Returns the exit status; an error to print is in *why. */
 static int run_action(struct proxy_config *c, struct buf *why)
@@ -226,9 +302,6 @@ static int run_action(struct proxy_config *c, struct buf *why)
 	treaty_set_log(c->action == ACTION_DEV ? dev_print_log_line
 					       : write_log_line,
 		       NULL, (enum treaty_log_level)level);
-	/* Phase two must run, whatever the services in this environment ask for. */
-	if (c->is_agent)
-		(void)unsetenv(COMPAT_VARIABLE);
 	if (!proxy_config_wraps(c))
 		secret_hide_memory();
 	if (proxy_init(&proxy, c, why) != OK)

@@ -1,6 +1,5 @@
 #include "proxy/proxy.h"
 
-#include "base/conf/compat.h"
 #include "base/log.h"
 #include "base/os/clock.h"
 #include "proxy/phase_two.h"
@@ -215,10 +214,6 @@ int proxy_init(struct proxy *p, struct proxy_config *config, struct buf *why)
 	if (p->stop_fd < 0 || p->ended_fd < 0) {
 		buf_printf(why, "eventfd: %s", strerror(errno));
 		return E_IO;
-	}
-	if (compat_refusal()) {
-		buf_put_text(why, compat_refusal());
-		return E_UNSUPPORTED;
 	}
 	rc = read_databases(p, why);
 	if (rc == OK)

@@ -1,8 +1,8 @@
 #include "proxy/vacuum.h"
 
 #include "base/log.h"
-#include "rm-agent/at/resource/capture_state.h"
-#include "rm-agent/at/resource/capture_vacuum.h"
+#include "rm-agent/at/capture/agent/state.h"
+#include "rm-agent/at/capture/agent/vacuum.h"
 #include "rm-agent/at/resource/resource.h"
 
 /* Capture's tables, and those of the barrier and Once by their default names. The latter are

@@ -1,6 +1,5 @@
 #include "rm-agent/handle.h"
 
-#include "base/conf/compat.h"
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/myclient/myclient.h"
@@ -352,7 +351,6 @@ static int new_handle(struct treaty **out)
 int treaty_open(struct treaty **out, const struct treaty_options *options)
 {
 	LIBRARY_CALL;
-	const char *refusal = compat_refusal();
 	const char *outside = getenv("TREATY_OUTSIDE");
 	struct treaty_options o;
 	struct treaty *t;
@@ -360,8 +358,6 @@ int treaty_open(struct treaty **out, const struct treaty_options *options)
 
 	if (rc != OK)
 		return rc;
-	if (refusal)
-		return agent_fail(E_UNSUPPORTED, "%s", refusal);
 	(void)pthread_once(&once, set_up_process);
 	if (forked_from_user)
 		return agent_fail(E_STATE,

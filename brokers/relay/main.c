@@ -238,8 +238,6 @@ int main(int argc, char *argv[])
 		return print();
 	default:
 		secret_hide_memory();
-		/* Deliveries must go on, whatever the services in this environment ask for. */
-		(void)unsetenv("TREATY_COMPAT");
 		/* A broker that is gone is an error of who writes to it. */
 		(void)signal(SIGPIPE, SIG_IGN);
 		return action == 'k' ? check_config_file(path, connect)

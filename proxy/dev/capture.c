@@ -3,7 +3,7 @@
 #include "base/log.h"
 #include "base/os/clock.h"
 #include "base/url.h"
-#include "rm-agent/at/resource/capture_state.h"
+#include "rm-agent/at/capture/agent/state.h"
 
 #include <libpq-fe.h>
 #include <stdlib.h>

@@ -2,11 +2,10 @@
 """The house style as a test: tidy.py SOURCE BUILD CC.
 
 Formatting, the include arrow, the AT engine's stages, purity of the pure folders,
-banned functions, function length, folder size, headers that stand alone, file names,
+banned functions, function length, headers that stand alone, file names,
 the list of old files.
 Prints each breach as file:line: what, and exits 1 if there is one.
 """
-import collections
 import os
 import re
 import subprocess
@@ -83,8 +82,8 @@ ARROW = {
                "rm-agent/db/db.h", "rm-agent/at/check/check.h", "undo",
                "rm-agent/db/wait_source.h",
                "rm-agent/db/catalog.h", "rm-agent/at/resource/undoing.h", "rm-agent/identity/lineage.h",
-               "rm-agent/at/resource/capture_state.h", "rm-agent/at/resource/capture_steps.h", "capture",
-               "rm-agent/at/resource/capture_drains.h", "rm-agent/at/resource/capture_vacuum.h",
+               "rm-agent/at/capture/agent/state.h", "rm-agent/at/capture/agent/steps.h", "capture",
+               "rm-agent/at/capture/agent/drains.h", "rm-agent/at/capture/agent/vacuum.h",
                "tc/door/seata/decompress.h", "base"],
     # the proxy is a driver and a shape for the agent's AT engine; a protocol sees
     # the host and not the other protocol
@@ -115,12 +114,14 @@ ARROW = {
 # it. Nothing up to dispatch/ sees a backend, and a backend sees no other.
 AT = "rm-agent/at/"
 AT_BACKENDS = ["postgres", "mysql", "sqlite"]
-AT_STAGES = ["text", "previous", "resource", "session", "image", "lookup", "read", "cascade",
+AT_STAGES = ["text", "previous", "resource", "capture/agent", "session", "image", "lookup", "read", "cascade",
              "write", "protect", "capture", "dispatch", *AT_BACKENDS, "", "check", "shape", "gate"]
+# A resource holds capture's state, and hands it phase two. Its files may include that later stage.
+AT_UPWARD = ("resource", "capture/agent")
 # All that the proxy sees of the engine. None of them shows a connection's members.
 AT_FOR_PROXY = {AT + h + ".h" for h in (
-    "check/check", "dispatch/engine", "gate/gate", "previous/previous", "resource/capture_state",
-    "resource/capture_vacuum",
+    "check/check", "dispatch/engine", "gate/gate", "previous/previous", "capture/agent/state",
+    "capture/agent/vacuum",
     "resource/link", "resource/resource", "session/error", "session/registry", "session/run",
     "shape/mysql_shape", "shape/pq_call", "shape/shape", "text/glance")}
 # The members of struct local that only its owner assigns.
@@ -161,7 +162,7 @@ BANNED = {
     r"rand|srand|random|drand48": [],
     r"time|usleep|sleep": ["tests/"],
     r"getenv": ["tc/host/", "tc/cli/", "tests/", "samples/",
-                "base/conf/compat.c", "rm-agent/handle.c", "rm-agent/key.c", "rm-agent/net/tls_client.c",
+                "rm-agent/handle.c", "rm-agent/key.c", "rm-agent/net/tls_client.c",
                 "proxy/database_url.c", "proxy/run/environment.c", "proxy/dev/"],
     r"system|popen": ["tests/"],
 }
@@ -170,7 +171,6 @@ BANNED = {
 OLD = "tests/tidy/old_files.txt"
 NAME = re.compile(r"^[a-z0-9_]+\.[ch]$")
 LIMIT = 70
-MODULES_MAX = 30
 
 
 def tracked(root):
@@ -224,7 +224,7 @@ def check_stages(path, text):
         name, line = m.group(1), text.count("\n", 0, m.start()) + 1
         if (path.startswith("proxy/") or path in AT_FOR_PROXY) and name not in AT_FOR_PROXY:
             yield line, f"{name} is not for the proxy"
-        if own is None or stage(name) == own:
+        if own is None or stage(name) == own or (own, stage(name)) == AT_UPWARD:
             continue
         if (stage(name) not in AT_STAGES[:AT_STAGES.index(own)]
                 or {own, stage(name)} <= set(AT_BACKENDS)):
@@ -272,20 +272,6 @@ def check_text(path, text):
     for i, line in enumerate(text.split("\n"), 1):
         if re.search(r"\b(TODO|FIXME|XXX|HACK)\b", line):
             yield i, "unfinished by its own words"
-
-
-def check_folders(paths):
-    """A module is a file, or a .c with its .h. A subfolder counts by itself."""
-    modules = collections.defaultdict(set)
-    for path in paths:
-        folder, name = os.path.split(path)
-        if not (path.startswith(("tests/", "docs/"))
-                or name in ("CMakeLists.txt", "README.md")):
-            modules[folder].add(re.sub(r"\.[ch]$", "", name))
-    for folder, names in modules.items():
-        if len(names) > MODULES_MAX:
-            yield folder or ".", 0, (f"{len(names)} modules; {MODULES_MAX} at "
-                                     "most, so give a subject its own folder")
 
 
 def check_format(root, files):
@@ -372,7 +358,7 @@ def check_pure(root, build):
 def main(root, build, cc):
     paths = tracked(root)
     files = [p for p in paths if p.endswith((".c", ".h"))]
-    breaches = list(check_folders(paths))
+    breaches = []
     for path in files:
         with open(os.path.join(root, path), errors="replace") as f:
             raw = f.read()

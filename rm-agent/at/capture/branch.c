@@ -3,7 +3,7 @@
 #include "base/decimal.h"
 #include "base/os/clock.h"
 #include "base/wire/sql_summary.h"
-#include "rm-agent/at/resource/capture_state.h"
+#include "rm-agent/at/capture/agent/state.h"
 #include "rm-agent/at/session/branch_sql.h"
 #include "rm-agent/at/session/home.h"
 #include "rm-agent/at/session/kept_locks.h"

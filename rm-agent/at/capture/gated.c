@@ -1,13 +1,11 @@
 #include "rm-agent/at/capture/gated.h"
 
 #include "base/bytes.h"
+#include "rm-agent/at/capture/agent/state.h"
 #include "rm-agent/at/capture/probe.h"
-#include "rm-agent/at/resource/capture_state.h"
 #include "rm-agent/at/session/wrapped.h"
 
-/* The first version of capture's functions with gates. */
-#define GATES_VERSION 6
-#define TEXT_MAX      16384
+#define TEXT_MAX 16384
 
 /* *out stays empty if capture cannot compile the text for now. */
 static int compile_gate(struct treaty_at *at, struct bytes text,
@@ -70,8 +68,7 @@ int gated_find(struct treaty_at *at, struct at_run *run, struct bytes text,
 	 * may be hints for the planner. */
 	if (!surroundings[0] || text.len > TEXT_MAX ||
 	    (run->n_params == 0 && !at->repeated) || at->unstable ||
-	    memmem(run->sql.data, run->sql.len, "/*+", 3) ||
-	    capture_state_of(at->resource, false).version < GATES_VERSION)
+	    memmem(run->sql.data, run->sql.len, "/*+", 3))
 		return OK;
 	buf_init(&oids, &at->call_arena.as_mem);
 	buf_init(&key, &at->call_arena.as_mem);

@@ -14,8 +14,8 @@
  *    types. So DDL fails it only where it would fail that.
  */
 
+#include "rm-agent/at/capture/agent/gate_cache.h"
 #include "rm-agent/at/session/run.h"
-#include "rm-agent/at/text/gate_cache.h"
 
 /* A column of the join, for capture_local.surroundings. */
 #define GATED_SURROUNDINGS                                                     \

@@ -3,7 +3,7 @@
 #include "base/bytes.h"
 #include "base/hash.h"
 #include "base/os/clock.h"
-#include "rm-agent/at/resource/capture_state.h"
+#include "rm-agent/at/capture/agent/state.h"
 #include "rm-agent/at/session/behind_barrier.h"
 #include "rm-agent/at/session/wrapped.h"
 #include "rm-agent/at/text/glance.h"
@@ -11,9 +11,6 @@
 #include "sqlparse/lexer.h"
 
 #include <stdio.h>
-
-/* The first version of capture's functions with enter_outside(). */
-#define OUTSIDE_VERSION 6
 
 #define ANSWER_MS   60000
 #define PG_NAME_LEN 63
@@ -157,12 +154,14 @@ static bool needs_routines(const struct treaty_at *at, struct bytes text)
 	       !knows_routines(at) && !is_guarded(at, text);
 }
 
+/* Functions that are too old count, so that capture_choose() refuses the statement. The version
+ * is 0 if the schema cannot be used at all. */
 static bool is_supported(struct treaty_at *at)
 {
 	const struct capture_state state =
 		capture_state_of(at->resource, false);
 
-	return state.mode == CAPTURE_ON && state.version >= OUTSIDE_VERSION;
+	return state.mode == CAPTURE_ON && state.version > 0;
 }
 
 bool guarded_may_apply(struct treaty_at *at, struct bytes sql)

@@ -1,14 +1,12 @@
 #include "rm-agent/at/capture/probe.h"
 
 #include "base/bytes.h"
-#include "rm-agent/at/resource/capture_state.h"
+#include "rm-agent/at/capture/agent/state.h"
 #include "rm-agent/at/session/wrapped.h"
 #include "rm-agent/at/text/glance.h"
 
-/* The first version of capture's functions with before_statement(). */
-#define LITERALS_VERSION 6
-#define BYTEA_OID        17
-#define PARAMS_MAX       65534 /* beside the text */
+#define BYTEA_OID  17
+#define PARAMS_MAX 65534 /* beside the text */
 
 static bool has_plan(struct bytes text)
 {
@@ -155,8 +153,7 @@ static int before_statement(struct treaty_at *at, const struct at_run *run,
 
 	*done = false;
 	*query = BYTES("");
-	if (!has_plan(text) || !has_literal(text) || n > PARAMS_MAX ||
-	    capture_state_of(at->resource, false).version < LITERALS_VERSION)
+	if (!has_plan(text) || !has_literal(text) || n > PARAMS_MAX)
 		return OK;
 	params = arena_array(&at->call_arena, n + 1, sizeof *params);
 	if (!params)

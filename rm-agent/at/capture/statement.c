@@ -3,12 +3,12 @@
 #include "base/bytes.h"
 #include "base/hash.h"
 #include "base/os/clock.h"
+#include "rm-agent/at/capture/agent/state.h"
 #include "rm-agent/at/capture/branch.h"
 #include "rm-agent/at/capture/cause.h"
 #include "rm-agent/at/capture/gated.h"
 #include "rm-agent/at/capture/guarded.h"
 #include "rm-agent/at/capture/probe.h"
-#include "rm-agent/at/resource/capture_state.h"
 #include "rm-agent/at/session/error_field.h"
 #include "rm-agent/at/session/kept_locks.h"
 #include "rm-agent/at/session/wait.h"
@@ -24,9 +24,7 @@
 
 #define BACK_OFF_MS_MAX 200
 
-/* The first version of capture's functions with after_read_or_repeat() and after_error(). */
-#define REREAD_VERSION 6
-#define REREADS_MAX    10
+#define REREADS_MAX 10
 
 /* ---- the mode ---- */
 
@@ -86,7 +84,7 @@ static int check_version(struct treaty_at *at, const struct sql_script *script)
 		return OK;
 	return at_fail(
 		at, E_UNSUPPORTED,
-		"refused: capture's functions in %s are older than 0.9.0; as the admin, run \"treaty at install\" again",
+		"refused: capture's functions in %s are older than 0.10.0; as the admin, run \"treaty at install\" again",
 		at_resource_id(at->resource));
 }
 
@@ -437,8 +435,7 @@ static bool errors_wait(struct treaty_at *at)
 	/* A write by key has not entered. */
 	if (at->guarded.is_running)
 		return may_probe(at);
-	return at->link.current(at->link.ctx) && at->local.capture.probes &&
-	       capture_state_of(at->resource, false).version >= REREAD_VERSION;
+	return at->link.current(at->link.ctx) && at->local.capture.probes;
 }
 
 /* After the error `rc` of a statement that was sent at `sent_us`: waits for the undecided changes
@@ -494,8 +491,7 @@ static bool can_reread(struct treaty_at *at, const struct sql_script *script)
 
 	return script->statements->kind == SQL_READ &&
 	       !keeps_locks_of(at, text) && !begins_with(text, "DECLARE") &&
-	       !glance_mentions(text, BYTES("INTO")) &&
-	       capture_state_of(at->resource, false).version >= REREAD_VERSION;
+	       !glance_mentions(text, BYTES("INTO"));
 }
 
 static bool may_have_gate(struct treaty_at *at, const struct sql_script *script)

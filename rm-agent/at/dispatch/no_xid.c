@@ -1,8 +1,8 @@
 #include "rm-agent/at/dispatch/no_xid.h"
 
 #include "base/bytes.h"
+#include "rm-agent/at/capture/agent/state.h"
 #include "rm-agent/at/protect/outside.h"
-#include "rm-agent/at/resource/capture_state.h"
 #include "rm-agent/at/session/kept_locks.h"
 #include "rm-agent/at/session/wrapped.h"
 #include "rm-agent/at/text/glance.h"

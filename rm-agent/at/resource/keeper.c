@@ -2,8 +2,8 @@
 
 #include "base/decimal.h"
 #include "base/os/clock.h"
-#include "rm-agent/at/resource/capture_publish.h"
-#include "rm-agent/at/resource/capture_undo.h"
+#include "rm-agent/at/capture/agent/publish.h"
+#include "rm-agent/at/capture/agent/undo.h"
 #include "rm-agent/at/text/server.h"
 #include "rm-agent/duty.h"
 

@@ -2,7 +2,7 @@
 
 #include "base/conf/table_list.h"
 #include "base/os/clock.h"
-#include "rm-agent/at/resource/capture_undo.h"
+#include "rm-agent/at/capture/agent/undo.h"
 #include "rm-agent/at/resource/migration.h"
 #include "rm-agent/at/text/server.h"
 #include "rm-agent/db/encoding.h"

@@ -7,12 +7,12 @@
  */
 
 #include "base/log.h"
-#include "rm-agent/at/resource/capture_state.h"
-#include "rm-agent/at/resource/capture_waiters.h"
+#include "rm-agent/at/capture/agent/gate_cache.h"
+#include "rm-agent/at/capture/agent/state.h"
+#include "rm-agent/at/capture/agent/waiters.h"
 #include "rm-agent/at/resource/resource.h"
 #include "rm-agent/at/resource/shared_catalog.h"
 #include "rm-agent/at/resource/wait_watch.h"
-#include "rm-agent/at/text/gate_cache.h"
 #include "rm-agent/listed/list_copy.h"
 
 #include <pthread.h>
@@ -154,7 +154,7 @@ bool phase_two_commit_at_once(void *ctx, struct bytes xid, uint64_t branch);
 void phase_two_run(void *ctx, const struct agent_command *command,
 		   struct agent_result *result);
 
-/* ---- capture_undo.c ---- */
+/* ---- capture/agent/undo.c ---- */
 
 /* The agent_handler's commit_many(). It leaves every unusual branch, and all after an error, to
  * phase_two_run(). */

@@ -2,7 +2,7 @@
 
 #include "base/decimal.h"
 #include "base/hash.h"
-#include "rm-agent/at/resource/capture_state.h"
+#include "rm-agent/at/capture/agent/state.h"
 
 enum { WAITER, HOLDER, TRANSACTION, MAY_CANCEL, TABLE, BEGAN };
 

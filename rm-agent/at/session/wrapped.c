@@ -1,6 +1,6 @@
 #include "rm-agent/at/session/wrapped.h"
 
-#include "rm-agent/at/resource/capture_state.h"
+#include "rm-agent/at/capture/agent/state.h"
 #include "rm-agent/at/text/glance.h"
 
 #include <sqlite3.h>

@@ -244,7 +244,6 @@ TREATY_API void treaty_options_init(struct treaty_options *options,
  * TREATY_E_INVALID  an option makes no sense; treaty_last_error() names it
  * TREATY_E_STATE    this process was forked from one that had a handle open
  * TREATY_E_DENIED   others may read the key file
- * TREATY_E_UNSUPPORTED  TREATY_COMPAT asks for an old release's behaviour
  * TREATY_E_NOMEM, TREATY_E_IO (also: the key file cannot be read)
  */
 TREATY_API int treaty_open(struct treaty **out,

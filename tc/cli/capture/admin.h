@@ -6,7 +6,7 @@
  * Each function returns EXIT_OK, or another exit code after complaining.
  */
 
-#include "rm-agent/at/resource/capture_state.h"
+#include "rm-agent/at/capture/agent/state.h"
 #include "tc/cli/cli.h"
 
 struct admin {

@@ -2,7 +2,7 @@
 
 #include "base/os/clock.h"
 #include "base/wire/waiters.h"
-#include "rm-agent/at/resource/capture_drains.h"
+#include "rm-agent/at/capture/agent/drains.h"
 #include "tc/cli/capture/admin.h"
 #include "tc/cli/database.h"
 #include "tc/cli/mysql/pause.h"

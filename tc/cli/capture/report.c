@@ -2,7 +2,7 @@
 
 #include "base/decimal.h"
 #include "base/wire/waiters.h"
-#include "rm-agent/at/resource/capture_drains.h"
+#include "rm-agent/at/capture/agent/drains.h"
 #include "tc/cli/say.h"
 #include "tc/cli/table.h"
 

@@ -7,9 +7,9 @@
  */
 
 #include "base/json.h"
+#include "rm-agent/at/capture/agent/state.h"
+#include "rm-agent/at/capture/agent/vacuum.h"
 #include "rm-agent/at/check/check.h"
-#include "rm-agent/at/resource/capture_state.h"
-#include "rm-agent/at/resource/capture_vacuum.h"
 #include "tc/cli/cli.h"
 
 /* The queries of capture_report_read_upkeep(), and their columns. */

@@ -1,7 +1,7 @@
 #include "tc/cli/commands.h"
 
 #include "base/json.h"
-#include "rm-agent/at/resource/capture_state.h"
+#include "rm-agent/at/capture/agent/state.h"
 #include "rm-agent/identity/lineage.h"
 #include "tc/cli/database.h"
 #include "tc/cli/options.h"

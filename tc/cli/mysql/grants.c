@@ -1,6 +1,6 @@
 #include "tc/cli/mysql/grants.h"
 
-#include "rm-agent/at/resource/capture_state.h"
+#include "rm-agent/at/capture/agent/state.h"
 
 /* Ends a CAST. The grant tables have several collations, and names are case-sensitive. */
 #define AS_TEXT " AS CHAR(255)) COLLATE utf8mb4_bin"

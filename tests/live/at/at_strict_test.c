@@ -518,25 +518,13 @@ static void test_both_ways_to_open_obey_the_same_variables(void **state)
 	int (*const ways[])(struct treaty **, const struct treaty_options *) = {
 		treaty_open, treaty_open_strict
 	};
-	struct treaty_options o;
-	struct treaty *t;
 
 	(void)state;
-	treaty_options_init(&o, sizeof o);
-	o.address = daemon_.agents;
-	o.application = "wallet";
 	for (size_t i = 0; i < ARRAY_LEN(ways); i++) {
 		assert_int_equal(balance_after_a_debit(ways[i]), 100);
 		must(setenv("TREATY_OUTSIDE", "yes", 1));
 		assert_int_equal(balance_after_a_debit(ways[i]), 70);
 		must(unsetenv("TREATY_OUTSIDE"));
-
-		must(setenv("TREATY_COMPAT", "0.9", 1));
-		assert_int_equal(balance_after_a_debit(ways[i]), 100);
-		must(setenv("TREATY_COMPAT", "0.8", 1));
-		assert_int_equal(ways[i](&t, &o), TREATY_E_UNSUPPORTED);
-		assert_non_null(strstr(treaty_last_error(), "TREATY_COMPAT"));
-		must(unsetenv("TREATY_COMPAT"));
 	}
 }
 

@@ -196,7 +196,7 @@ def bad_credential_files_are_named():
 
 def only_misspelt_variables_are_reported():
     known = {"TREATY_LATE_AFTER": "1s", "TREATY_TOKEN": "x", "TREATY_KEY_FILE": "x", "TREATY_TLS_CA_FILE": "x"}
-    known |= {"TREATY_COMPAT": "0.6", "TREATY_OUTSIDE": "yes", "TREATY_DIRECT_1": "x"}
+    known |= {"TREATY_OUTSIDE": "yes", "TREATY_DIRECT_1": "x"}
     for service in "TREATY", "TREATY_NODES":
         known |= {
             f"{service}_{name}": value

@@ -11,7 +11,7 @@ import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
-from fixture import Process, check, check_equal, free_port, select_cases, until
+from fixture import check, check_equal, free_port, select_cases, until
 from proxy_world import Proxy, ProxyWorld, with_port
 
 w = ProxyWorld(*sys.argv[1:5])
@@ -36,10 +36,6 @@ for xid in $rival $holder; do api transactions/$xid/rollback '{"wait_ms": 60000}
 API = """api() { curl -fsS --oauth2-bearer "$TREATY_TOKEN" --json "$2" "$TREATY_COORDINATOR_URL/api/v1/$1"; }\n"""
 ALL = ["strict", "waits", "keeps"]
 WAITS = "edges", "sessions"  # for a global lock, and under capture
-COMPAT_REFUSAL = (
-    "TREATY_COMPAT asks for a behaviour that Treaty no longer has;"
-    " follow the upgrade steps in the changelog, and unset it\n"
-)
 IMPATIENT = "--lock-wait=100ms", "--retries=1"
 
 
@@ -69,31 +65,10 @@ def safeguards_of(command: list[str], *options: str, **env: str) -> list[str]:
 def the_proxy_has_the_safeguards_under_every_name() -> None:
     for command in [w.proxy_program], [w.tc.program, "proxy"], [w.proxy_program, "--recommended"]:
         check_equal(command[-1], safeguards_of(command), ALL)
-    check_equal("with 0.9.0's settings", safeguards_of(command, "--strict", "--wait-keys", TREATY_COMPAT="0.9"), ALL)
+    check_equal("with the defaults spelled out", safeguards_of(command, "--strict", "--wait-keys"), ALL)
     check_equal("the opt-outs", safeguards_of(command, "--strict=no", TREATY_PROXY_WAIT_KEYS="no"), ["keeps"])
     alone = Proxy(w, ["--check-config", "--wait-keys"], [postgresql]).argv
     check("PostgreSQL alone is no error", "is good" in run(*alone).stdout)
-
-
-def only_phase_two_starts_with_a_low_compat() -> None:
-    def is_refused(*argv: str, status: int) -> None:
-        said = run(*argv, status=status, TREATY_COMPAT="0.8").stderr
-        check_equal(argv[1], said.partition(": ")[2], COMPAT_REFUSAL)
-
-    target = "--database", mysql, "--coordinator", w.coordinator
-    is_refused(*Proxy(w, [], [mysql]).argv, status=2)
-    is_refused(*Proxy(w, ["--check-config"], [mysql]).argv, status=2)
-    is_refused(w.tc.program, "run", *target, "--", "true", status=125)
-    is_refused(w.tc.program, "dev", "--", "true", status=125)
-
-    w.sql(mysql, "UPDATE account SET n = 0")
-    proxy, xid = w.proxy(databases=[mysql]), w.begin()
-    w.sql(proxy.dsn["mysql"], f"SET treaty_xid = '{xid}'; UPDATE account SET n = 7 WHERE id = 1")
-    proxy.stop()
-    agent = Process([w.tc.program, "agent", *target], w.folder + "/agent.log", {"TREATY_COMPAT": "0.4"}).start()
-    run(w.tc.program, "tx", "rollback", xid, "--reason=test", "--yes", TREATY_COMPAT="0.4", **access())
-    until("the agent restores the row", lambda: w.sql(mysql, "SELECT n FROM account WHERE id = 1") == "0")
-    agent.stop()
 
 
 def treaty_run_reads_the_restored_value() -> None:
@@ -112,6 +87,26 @@ def treaty_run_reads_the_restored_value() -> None:
             w.finish(xid, "rollback")
             check_equal(client[0], reader.result().stdout, "0\n")
         proxy.stop()
+
+
+def the_proxy_refuses_old_functions_of_capture() -> None:
+    """They lack the steps by which a statement waits, with an xid or without."""
+    direct = new_database("outdated")
+    run(w.tc.program, "at", "install", direct)
+    version = w.sql(direct, "SELECT pg_get_functiondef('treaty_at.version'::regproc)")
+    w.sql(direct, "CREATE OR REPLACE FUNCTION treaty_at.version() RETURNS int LANGUAGE sql STABLE AS 'SELECT 5'")
+    proxy, xid = w.proxy(databases=[direct]), w.begin()
+    dsn = with_port(direct, proxy.ports["postgresql"])
+    write, read = "UPDATE account SET n = n + 1 WHERE id = 1", "SELECT n FROM account WHERE id = 1"
+    for scope, text in (xid, write), (xid, read), ("", write), ("", read + " FOR UPDATE"):
+        said = w.attempt(dsn, f"SET treaty_xid = '{scope}'; {text}").stderr
+        check(text, "older than 0.10.0" in said and "treaty at install" in said, said)
+    check_equal("a plain read without an xid", w.sql(dsn, read), "0")
+    w.sql(direct, version)
+    w.sql(dsn, f"SET treaty_xid = '{xid}'; {write}")
+    w.finish(xid, "commit")
+    check_equal("with today's functions, and without a restart", w.sql(direct, read), "1")
+    proxy.stop()
 
 
 def seatas_server_needs_the_opt_out() -> None:
@@ -168,8 +163,8 @@ def the_cli_reads_the_address() -> None:
 
 CASES = (
     the_proxy_has_the_safeguards_under_every_name,
-    only_phase_two_starts_with_a_low_compat,
     treaty_run_reads_the_restored_value,
+    the_proxy_refuses_old_functions_of_capture,
     seatas_server_needs_the_opt_out,
     treaty_dev_sets_each_database_up_and_exports_the_address,
     the_cli_reads_the_address,

@@ -1,8 +1,8 @@
 #include "tc/cli/command/operator/undo.h"
 
 #include "base/json.h"
-#include "rm-agent/at/resource/capture_state.h"
-#include "rm-agent/at/resource/capture_steps.h"
+#include "rm-agent/at/capture/agent/state.h"
+#include "rm-agent/at/capture/agent/steps.h"
 #include "tc/cli/command/operator/branch.h"
 #include "tc/cli/database.h"
 #include "tc/cli/repair/repair.h"

@@ -1,5 +1,5 @@
-#ifndef RM_AGENT_AT_TEXT_GATE_CACHE_H
-#define RM_AGENT_AT_TEXT_GATE_CACHE_H
+#ifndef RM_AGENT_AT_CAPTURE_AGENT_GATE_CACHE_H
+#define RM_AGENT_AT_CAPTURE_AGENT_GATE_CACHE_H
 
 /*
  * A cache of the gated texts that capture has compiled, shared by a resource's sessions.

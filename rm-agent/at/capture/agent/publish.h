@@ -1,5 +1,5 @@
-#ifndef RM_AGENT_AT_RESOURCE_CAPTURE_PUBLISH_H
-#define RM_AGENT_AT_RESOURCE_CAPTURE_PUBLISH_H
+#ifndef RM_AGENT_AT_CAPTURE_AGENT_PUBLISH_H
+#define RM_AGENT_AT_CAPTURE_AGENT_PUBLISH_H
 
 /*
  * Stores the database's identity in treaty_at.server, for clients that register their

@@ -1,4 +1,4 @@
-#include "rm-agent/at/resource/capture_state.h"
+#include "rm-agent/at/capture/agent/state.h"
 
 #include "base/decimal.h"
 #include "base/os/clock.h"

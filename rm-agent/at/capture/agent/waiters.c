@@ -1,11 +1,11 @@
-#include "rm-agent/at/resource/capture_waiters.h"
+#include "rm-agent/at/capture/agent/waiters.h"
 
 #include "base/decimal.h"
 #include "base/lock_key.h"
 #include "base/os/clock.h"
 #include "base/wire/msg.h"
 #include "base/wire/waiters.h"
-#include "rm-agent/at/resource/capture_drains.h"
+#include "rm-agent/at/capture/agent/drains.h"
 #include "rm-agent/at/resource/resource_impl.h"
 #include "undo/pg_row.h"
 #include "undo/table.h"
@@ -17,12 +17,8 @@
 /* The cause is the configuration, so the problem outlasts the rush that showed it. */
 #define SHARED_POOL_MS (UINT64_C(10) * 60 * 1000)
 
-/* The first version of the functions with treaty_at.row_waiters(), and its further columns. */
-#define ROW_WAITERS_VERSION 3
+/* The further columns of treaty_at.row_waiters(). */
 enum { AWAITED_SCHEMA = WAITER_FIELDS, AWAITED_TABLE, AWAITED_KEY };
-
-#define WAITER_COLUMNS                                                         \
-	"holder, local_xact, pid, user_name, application, table_name, is_global"
 
 static void put_fields(struct buf *report, const struct db_result *rows,
 		       size_t n_fields)
@@ -93,8 +89,7 @@ static int fill_report(struct msg *report, const struct db_result *head,
 
 /* Leaves `report` empty if the last one is still right, and valid for some time. */
 static int poll_waiters(struct capture_waiters *w, struct db *db,
-			unsigned version, struct arena *arena,
-			struct msg *report)
+			struct arena *arena, struct msg *report)
 {
 	struct db_result head, waiters = { 0 };
 	char mark[DECIMAL_SIZE];
@@ -114,11 +109,8 @@ static int poll_waiters(struct capture_waiters *w, struct db *db,
 	if (busy)
 		rc = capture_query(
 			db,
-			version >= ROW_WAITERS_VERSION
-				? "SELECT " WAITER_COLUMNS
-				  ", row_schema, row_table, row_key FROM treaty_at.row_waiters()"
-				: "SELECT " WAITER_COLUMNS
-				  ", NULL, NULL, NULL FROM treaty_at.waiters()",
+			"SELECT holder, local_xact, pid, user_name, application, table_name, is_global,"
+			" row_schema, row_table, row_key FROM treaty_at.row_waiters()",
 			NULL, arena, &waiters);
 	has_drain = db_value(&head, 0, (size_t)WAITERS_HEAD_FIELDS + DRAIN_ID)
 			    .data.len > 0;
@@ -179,7 +171,7 @@ int capture_report_waiters(struct at_resource *r)
 	if (!db)
 		return agent_fail(rc, "connecting: %s", error.message);
 	arena_init(&arena, &mem_heap, 0);
-	rc = poll_waiters(&r->waiters, db, state.version, &arena, &report);
+	rc = poll_waiters(&r->waiters, db, &arena, &report);
 	if (rc != OK)
 		(void)resource_fail(db, rc, "polling the database");
 	resource_give(r, db);

@@ -1,5 +1,5 @@
-#ifndef RM_AGENT_AT_RESOURCE_CAPTURE_STEPS_H
-#define RM_AGENT_AT_RESOURCE_CAPTURE_STEPS_H
+#ifndef RM_AGENT_AT_CAPTURE_AGENT_STEPS_H
+#define RM_AGENT_AT_CAPTURE_AGENT_STEPS_H
 
 /*
  * Turns the steps of a rollback (treaty_at.step) into an undo record, so that undo/ can

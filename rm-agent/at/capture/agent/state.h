@@ -1,5 +1,5 @@
-#ifndef RM_AGENT_AT_RESOURCE_CAPTURE_STATE_H
-#define RM_AGENT_AT_RESOURCE_CAPTURE_STATE_H
+#ifndef RM_AGENT_AT_CAPTURE_AGENT_STATE_H
+#define RM_AGENT_AT_CAPTURE_AGENT_STATE_H
 
 /*
  * Whether a PostgreSQL database uses capture (capture/README.md) or the parser.
@@ -17,8 +17,8 @@
 
 /* Versions of the database's functions: this release's, and the oldest with which a client works.
  * Phase two works with every version. */
-#define CAPTURE_VERSION        6
-#define CAPTURE_VERSION_OLDEST 5
+#define CAPTURE_VERSION        7
+#define CAPTURE_VERSION_OLDEST 6
 #define CAPTURE_VERSION_DRAIN  2
 
 enum capture_mode {

@@ -1,5 +1,5 @@
-#ifndef RM_AGENT_AT_RESOURCE_CAPTURE_WAITERS_H
-#define RM_AGENT_AT_RESOURCE_CAPTURE_WAITERS_H
+#ifndef RM_AGENT_AT_CAPTURE_AGENT_WAITERS_H
+#define RM_AGENT_AT_CAPTURE_AGENT_WAITERS_H
 
 /*
  * Reports the waiters and drains of a database under capture to the coordinator

@@ -1,4 +1,4 @@
-#include "rm-agent/at/resource/capture_publish.h"
+#include "rm-agent/at/capture/agent/publish.h"
 
 #include "base/wire/capture.h"
 #include "rm-agent/at/resource/resource_impl.h"

@@ -1,9 +1,9 @@
-#include "rm-agent/at/resource/capture_undo.h"
+#include "rm-agent/at/capture/agent/undo.h"
 
 #include "base/decimal.h"
 #include "base/wire/capture.h"
 #include "base/wire/orphan.h"
-#include "rm-agent/at/resource/capture_steps.h"
+#include "rm-agent/at/capture/agent/steps.h"
 #include "undo/quote.h"
 
 #include <stdio.h>

@@ -1,5 +1,5 @@
-#ifndef RM_AGENT_AT_RESOURCE_CAPTURE_UNDO_H
-#define RM_AGENT_AT_RESOURCE_CAPTURE_UNDO_H
+#ifndef RM_AGENT_AT_CAPTURE_AGENT_UNDO_H
+#define RM_AGENT_AT_CAPTURE_AGENT_UNDO_H
 
 /*
  * Phase two under capture. The database does the work, for all of a transaction's branches at

@@ -1,5 +1,5 @@
-#ifndef RM_AGENT_AT_RESOURCE_CAPTURE_DRAINS_H
-#define RM_AGENT_AT_RESOURCE_CAPTURE_DRAINS_H
+#ifndef RM_AGENT_AT_CAPTURE_AGENT_DRAINS_H
+#define RM_AGENT_AT_CAPTURE_AGENT_DRAINS_H
 
 /*
  * The queries that name and list drains (capture/ddl/drain.sql).

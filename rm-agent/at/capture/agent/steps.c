@@ -1,7 +1,7 @@
-#include "rm-agent/at/resource/capture_steps.h"
+#include "rm-agent/at/capture/agent/steps.h"
 
 #include "base/decimal.h"
-#include "rm-agent/at/resource/capture_state.h"
+#include "rm-agent/at/capture/agent/state.h"
 #include "rm-agent/db/pg/pg.h"
 #include "undo/pg_row.h"
 

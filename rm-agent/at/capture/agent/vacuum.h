@@ -1,5 +1,5 @@
-#ifndef RM_AGENT_AT_RESOURCE_CAPTURE_VACUUM_H
-#define RM_AGENT_AT_RESOURCE_CAPTURE_VACUUM_H
+#ifndef RM_AGENT_AT_CAPTURE_AGENT_VACUUM_H
+#define RM_AGENT_AT_CAPTURE_AGENT_VACUUM_H
 
 /*
  * The query that finds the sessions, prepared transactions, slots and standbys that keep vacuum

@@ -1,4 +1,4 @@
-#include "rm-agent/at/text/gate_cache.h"
+#include "rm-agent/at/capture/agent/gate_cache.h"
 
 #include "base/os/clock.h"
 

@@ -5,10 +5,10 @@
  * All commands, by the file that has them; cli.c says what they are called.
  */
 
-#include "tc/cli/cli.h"
+#include "tc/cli/options.h"
 
-/* `argv` is what stands behind the command's words; the exit code comes back. */
-typedef int command_fn(struct cli *c, int argc, char **argv);
+/* The exit code comes back. */
+typedef int command_fn(struct cli *c, const struct args *a);
 
 /* command/agent.c */
 command_fn command_agent_list, command_agent_show;
@@ -53,6 +53,8 @@ command_fn command_key_list, command_key_create, command_key_revoke;
 
 /* command/list.c */
 command_fn command_list, command_message_list, command_saga_list;
+/* What "tx list --in-doubt" does. */
+int list_in_doubt(struct cli *c);
 
 /* command/lock.c */
 command_fn command_lock_list, command_lock_waits, command_lock_release;
@@ -69,8 +71,7 @@ command_fn command_message_dead, command_message_replay,
 	command_message_give_up, command_message_cancel;
 
 /* command/operate.c */
-command_fn command_retry, command_stop, command_resume, command_commit,
-	command_rollback, command_give_up, command_delete;
+command_fn command_steer, command_decide;
 
 /* command/resolve.c */
 command_fn command_resolve;
@@ -110,12 +111,12 @@ command_fn command_user_list, command_user_add, command_user_set,
 command_fn command_watch;
 
 /* command/group.c */
-command_fn command_group, command_group_list, command_group_move;
+command_fn command_group_list, command_group_move;
 /* command/webhook.c */
 command_fn command_webhook_test;
 
 /* command/operator/hold.c */
-command_fn command_hold, command_hold_show, command_hold_release;
+command_fn command_hold_show, command_hold_release;
 /* command/operator/job.c */
 command_fn command_job_list, command_job_show, command_job_results,
 	command_job_watch, command_job_cancel;

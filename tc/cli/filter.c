@@ -7,9 +7,30 @@
 #include <strings.h>
 #include <time.h>
 
-void filter_init(struct filter *f)
+struct filter filter_of(const struct args *a)
 {
-	*f = (struct filter){ .status = NULL };
+	return (struct filter){
+		.status = args_text(a, "status"),
+		.kind = args_text(a, "kind"),
+		.mode = args_text(a, "mode"),
+		.application = args_text(a, "application"),
+		.resource = args_text(a, "resource"),
+		.name = args_text(a, "name"),
+		.business_key = args_text(a, "business-key"),
+		.text = args_text(a, "text"),
+		.error = args_text(a, "error"),
+		.min_age = args_text(a, "min-age"),
+		.max_age = args_text(a, "max-age"),
+		.since = args_text(a, "since"),
+		.until = args_text(a, "until"),
+		.incident = args_text(a, "incident"),
+		.limit = args_text(a, "limit"),
+		.hung = args_flag(a, "hung"),
+		.attention = args_flag(a, "attention"),
+		.in_doubt = args_flag(a, "in-doubt"),
+		.late = args_flag(a, "late"),
+		.stopped = args_flag(a, "stopped"),
+	};
 }
 
 bool filter_given(const struct filter *f)
@@ -243,10 +264,11 @@ int filter_put(struct url *u, const struct filter *f)
 	return put_max_age(u, f->max_age);
 }
 
-int filter_put_audit(struct url *u, const struct audit_options *f)
+int filter_put_audit(struct url *u, const struct args *a)
 {
-	url_param(u, "actor", f->actor);
-	url_param(u, "action", terms_audit_action(f->action));
-	url_param(u, "xid", f->xid);
-	return filter_put_times(u, f->since, f->until);
+	url_param(u, "actor", args_text(a, "actor"));
+	url_param(u, "action", terms_audit_action(args_text(a, "action")));
+	url_param(u, "xid", args_text(a, "xid"));
+	return filter_put_times(u, args_text(a, "since"),
+				args_text(a, "until"));
 }

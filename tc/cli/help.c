@@ -71,8 +71,14 @@
 	"  -q, --quiet         print only xids, one per line\n"
 
 /*
- * Also what the shells complete (complete.c), so each option stands on a line
- * of its own: "  -x, --name VALUE  text", and the usage names what is no option.
+ * The pages also declare the options, for the parser (options.c) and the shells
+ * (complete.c). So each option has a row of its own, and the usage names what is
+ * no option. In a row, at least two blanks precede the text:
+ *
+ *   "  -x, --name  text"         a flag, here with a letter
+ *   "  --name VALUE  text"       takes a value; a repeat adds to a LIST or SCOPES
+ *   "  --name=NAME,…  text"      a flag's second row: its optional list
+ *
  * `make reference` generates treaty(1) and docs/reference/cli.md from these pages.
  */
 static const struct {
@@ -1299,6 +1305,17 @@ static const struct {
 	  "run --config proxy.conf -- psql -v ON_ERROR_STOP=1 -f fix.sql" },
 };
 
+/* Options that a command accepts although its page has no row for them. */
+static const struct {
+	const char *command, *rows;
+} unlisted[] = {
+	{ "", "\n  --key FILE  shares the row of --cert" },
+	{ "tx watch", "\n  -n, --limit N  comes with the filters" },
+	{ "export transactions", "\n  -n, --limit N  is refused with advice" },
+	{ "user remove",
+	  "\n  -y, --yes  it never asks, but scripts pass this to any destructive command" },
+};
+
 size_t help_pages(void)
 {
 	return ARRAY_LEN(pages);
@@ -1315,6 +1332,48 @@ const char *help_text(const char *command)
 		if (strcmp(pages[i].command, command) == 0)
 			return pages[i].text;
 	return NULL;
+}
+
+const char *help_unlisted(const char *command)
+{
+	for (size_t i = 0; i < ARRAY_LEN(unlisted); i++)
+		if (strcmp(unlisted[i].command, command) == 0)
+			return unlisted[i].rows;
+	return NULL;
+}
+
+struct bytes help_until(const char *text, const char *stop)
+{
+	return (struct bytes){ (const uint8_t *)text, strcspn(text, stop) };
+}
+
+bool help_next_option(const char **at, struct help_option *out)
+{
+	const char *p = *at;
+
+	while (p && (p = strstr(p, "\n  -")) != NULL) {
+		const char *word = p + 3;
+
+		*out = (struct help_option){ .letter = 0 };
+		p = word;
+		if (word[1] != '-' && word[2] == ',') {
+			out->letter = word[1];
+			word += strlen("-x, ");
+		}
+		if (strncmp(word, "--", 2) != 0)
+			continue;
+		out->name = help_until(word, " \n");
+		word += out->name.len;
+		if (word[0] == ' ' && word[1] != ' ') {
+			out->value = help_until(word + 1, " \n");
+			word += 1 + out->value.len;
+		}
+		word += strspn(word, " ");
+		out->about = help_until(word, "\n");
+		*at = word;
+		return true;
+	}
+	return false;
 }
 
 void put_about(struct buf *out, const char *text)

@@ -22,6 +22,17 @@ void order_init(struct order *o, struct cli *c, const char *command,
 	buf_init(&o->more, &c->arena.as_mem);
 }
 
+void order_begin(struct order *o, struct cli *c, const struct args *a,
+		 enum care care)
+{
+	order_init(o, c, a->command, care);
+	o->reason = args_text(a, "reason");
+	o->dry_run = args_flag(a, "dry-run");
+	o->yes = args_flag(a, "yes");
+	if (args_has(a, "revision"))
+		o->revision = args_text(a, "revision");
+}
+
 void order_path(struct order *o, const char *part)
 {
 	put_segment(&o->path, part);

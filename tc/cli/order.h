@@ -14,6 +14,7 @@
  */
 
 #include "tc/cli/client.h"
+#include "tc/cli/options.h"
 
 enum care {
 	CARE_NONE,  /* harmless: never asked about */
@@ -34,18 +35,11 @@ struct order {
 	char seen[24]; /* the revision of the dry run that was shown */
 };
 
-/* For the list of a command's options. */
-#define ORDER_OPTIONS(o)                                                       \
-	{ "reason", 'r', &(o)->reason, NULL },                                 \
-		{ "revision", 0, &(o)->revision, NULL },                       \
-		{ "dry-run", 0, NULL, &(o)->dry_run },                         \
-	{                                                                      \
-		"yes", 'y', NULL, &(o)->yes                                    \
-	}
-#define ORDER_OPTIONS_N 4
-
 void order_init(struct order *o, struct cli *c, const char *command,
 		enum care care);
+/* The same for the running command, with its options of ORDER_HELP. */
+void order_begin(struct order *o, struct cli *c, const struct args *a,
+		 enum care care);
 /* The next part of the path, escaped: order_path(o, "transactions", xid). */
 void order_path(struct order *o, const char *part);
 /* A member of the body; its value as text, or as JSON. */

@@ -187,12 +187,12 @@ static int no_server(const char *path)
 
 void select_node(struct cli *c)
 {
-	const char *const *nodes = NULL;
+	const char *const *nodes = args_split(c, c->server);
 	const bool was_quiet = c->quiet;
 	int rc = EXIT_FAILED;
 
 	if (c->server_given || !env("TREATY_COORDINATOR_URL") ||
-	    !strchr(c->server, ',') || !args_split(c, c->server, &nodes))
+	    !strchr(c->server, ','))
 		return;
 	c->quiet = true;
 	for (; rc != EXIT_OK && *nodes; nodes++) {

@@ -6,7 +6,6 @@
 #include "tc/cli/capture/admin.h"
 #include "tc/cli/database.h"
 #include "tc/cli/mysql/pause.h"
-#include "tc/cli/options.h"
 #include "tc/cli/say.h"
 
 #include <errno.h>
@@ -339,25 +338,15 @@ static int drain(struct drain *d, char **command)
 	return status;
 }
 
-int command_at_drain(struct cli *c, int argc, char **argv)
+int command_at_drain(struct cli *c, const struct args *a)
 {
-	const char *timeout = "4s"; /* shorter than a package's retries */
-	const struct option options[] = { { "timeout", 0, &timeout, NULL } };
-	struct args a = { .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_min = 1,
-			  .words_max = 1,
-			  .anonymous = true };
+	/* The default is shorter than a package's retries. */
+	const char *timeout = args_text_or(a, "timeout", "4s");
 	struct drain d = { .name = NULL };
 	uint64_t timeout_ms;
 	int rc;
 
-	while (a.argc < argc && strcmp(argv[a.argc], "--") != 0)
-		a.argc++;
-	if (!args_begin(c, "at drain", &a, &rc))
-		return rc;
-	if (a.argc + 1 >= argc) {
+	if (!a->program[0]) {
 		complain("at drain needs a command after --");
 		return EXIT_USAGE;
 	}
@@ -366,10 +355,10 @@ int command_at_drain(struct cli *c, int argc, char **argv)
 			 timeout);
 		return EXIT_USAGE;
 	}
-	d.dsn = a.words[0];
+	d.dsn = a->words[0];
 	rc = admin_connect(&d.admin, c, d.dsn, timeout) == EXIT_OK &&
 			     can_pause(&d)
-		     ? drain(&d, argv + a.argc + 1)
+		     ? drain(&d, a->program)
 		     : EXIT_NOT_STARTED;
 	db_free(d.admin.db);
 	return rc;

@@ -5,7 +5,6 @@
 #include "tc/cli/capture/report.h"
 #include "tc/cli/capture/service_roles.h"
 #include "tc/cli/mysql/service_role.h"
-#include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "undo/quote.h"
 
@@ -426,76 +425,45 @@ static int connect_and_install(struct cli *c, const char *dsn, const char *wait,
 	return rc;
 }
 
-int command_at_install(struct cli *c, int argc, char **argv)
+int command_at_install(struct cli *c, const struct args *a)
 {
-	const char *grant = NULL, *exclude = NULL, *versions = NULL;
-	const char *data = NULL, *tables = NULL, *functions = NULL;
-	const char *roles = NULL, *listed = NULL, *wait = NULL;
-	struct install_options o = { .allow_publication = false };
-	bool print_sql = false, native = false;
-	const struct option options[] = {
-		{ "service-role", 0, &roles, NULL },
-		{ "tables", 0, &listed, NULL },
-		{ "grant", 0, &grant, NULL },
-		{ "exclude", 0, &exclude, NULL },
-		{ "version-columns", 0, &versions, NULL },
-		{ "data-columns", 0, &data, NULL },
-		{ "safe-tables", 0, &tables, NULL },
-		{ "safe-functions", 0, &functions, NULL },
-		{ "accept-refusals", 0, NULL, &o.accept_refusals },
-		{ "allow-publication", 0, NULL, &o.allow_publication },
-		{ "wait-reads", 0, NULL, &o.wait_reads },
-		{ "no-wait-reads", 0, NULL, &o.no_wait_reads },
-		{ "native", 0, NULL, &native },
-		{ "native-library", 0, &o.native_library, NULL },
-		{ "no-native", 0, NULL, &o.no_native },
-		{ "wait", 0, &wait, NULL },
-		{ "sql", 0, NULL, &print_sql },
+	struct install_options o = {
+		.service_roles = args_split(c, args_text(a, "service-role")),
+		.tables = args_split(c, args_text(a, "tables")),
+		.grant = args_split(c, args_text(a, "grant")),
+		.exclude = args_split(c, args_text(a, "exclude")),
+		.version_columns =
+			args_split(c, args_text(a, "version-columns")),
+		.data_columns = args_split(c, args_text(a, "data-columns")),
+		.safe_tables = args_split(c, args_text(a, "safe-tables")),
+		.safe_functions = args_split(c, args_text(a, "safe-functions")),
+		.native_library = args_text(a, "native-library"),
+		.accept_refusals = args_flag(a, "accept-refusals"),
+		.allow_publication = args_flag(a, "allow-publication"),
+		.wait_reads = args_flag(a, "wait-reads"),
+		.no_wait_reads = args_flag(a, "no-wait-reads"),
+		.no_native = args_flag(a, "no-native"),
 	};
-	struct args a = {
-		.argc = argc,
-		.argv = argv,
-		.lists =
-			"service-role tables grant exclude version-columns data-columns safe-tables safe-functions",
-		.options = options,
-		.n_options = ARRAY_LEN(options),
-		.words_max = 1,
-		.anonymous = true
-	};
-	int rc;
 
-	if (!args_begin(c, "at install", &a, &rc))
-		return rc;
-	if (!args_split(c, grant, &o.grant) ||
-	    !args_split(c, roles, &o.service_roles) ||
-	    !args_split(c, listed, &o.tables) ||
-	    !args_split(c, exclude, &o.exclude) ||
-	    !args_split(c, versions, &o.version_columns) ||
-	    !args_split(c, data, &o.data_columns) ||
-	    !args_split(c, tables, &o.safe_tables) ||
-	    !args_split(c, functions, &o.safe_functions)) {
-		complain("out of memory");
-		return EXIT_FAILED;
-	}
-	o.wait_reads |= roles != NULL;
+	o.wait_reads |= o.service_roles != NULL;
 	if (o.wait_reads && o.no_wait_reads) {
 		complain("give either %s or --no-wait-reads",
-			 roles ? "--service-role" : "--wait-reads");
+			 o.service_roles ? "--service-role" : "--wait-reads");
 		return EXIT_USAGE;
 	}
-	if (native && !o.native_library)
+	if (args_flag(a, "native") && !o.native_library)
 		o.native_library = "$libdir/treaty_native";
 	if (o.native_library && o.no_native) {
 		complain("give either --native or --no-native");
 		return EXIT_USAGE;
 	}
-	if (print_sql)
+	if (args_flag(a, "sql"))
 		return print_install(c, &o);
-	if (a.n_words == 0) {
+	if (a->n_words == 0) {
 		complain("at install needs a DSN, or --sql");
 		return EXIT_USAGE;
 	}
-	return connect_and_install(c, a.words[0], wait, &o);
+	return connect_and_install(c, a->words[0], args_text(a, "wait"), &o);
 }
 
 /* ---- uninstall ---- */
@@ -550,24 +518,14 @@ static int uninstall(struct admin *a)
 		       : rc;
 }
 
-int command_at_uninstall(struct cli *c, int argc, char **argv)
+int command_at_uninstall(struct cli *c, const struct args *a)
 {
-	const char *wait = "10s";
-	const struct option options[] = { { "wait", 0, &wait, NULL } };
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_min = 1,
-			  .words_max = 1,
-			  .anonymous = true };
+	const char *wait = args_text_or(a, "wait", "10s");
 	struct admin admin;
 	bool installed;
 	int rc;
 
-	if (!args_begin(c, "at uninstall", &a, &rc))
-		return rc;
-	rc = admin_connect(&admin, c, a.words[0], wait);
+	rc = admin_connect(&admin, c, a->words[0], wait);
 	if (rc == EXIT_OK && admin_is_mysql(&admin)) {
 		rc = table_list_uninstall(&admin);
 		if (rc == EXIT_OK)

@@ -3,7 +3,6 @@
 #include "base/decimal.h"
 #include "base/wire/orphan.h"
 #include "tc/cli/capture/admin.h"
-#include "tc/cli/options.h"
 #include "tc/cli/order.h"
 #include "tc/cli/say.h"
 #include "tc/cli/token.h"
@@ -220,32 +219,18 @@ static int resolve_orphans(struct admin *a, struct order *order,
 	return rc;
 }
 
-int command_at_resolve(struct cli *c, int argc, char **argv)
+int command_at_resolve(struct cli *c, const struct args *a)
 {
-	struct resolution how = { .keep = false };
-	bool undo = false, all = false;
+	struct resolution how = { .keep = args_flag(a, "keep"),
+				  .overwrite = args_flag(a, "overwrite") };
+	const bool undo = args_flag(a, "undo"), all = args_flag(a, "orphans");
 	struct order order;
-	const struct option options[] = {
-		{ "keep", 0, NULL, &how.keep },
-		{ "undo", 0, NULL, &undo },
-		{ "overwrite", 0, NULL, &how.overwrite },
-		{ "orphans", 0, NULL, &all },
-		{ "yes", 'y', NULL, &order.yes },
-	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_min = 1,
-			  .words_max = 2,
-			  .anonymous = true };
 	struct admin admin;
 	int rc;
 
-	order_init(&order, c, "at resolve", CARE_SURE);
-	if (!args_begin(c, "at resolve", &a, &rc))
-		return rc;
-	if (all == (a.n_words == 2)) {
+	order_init(&order, c, a->command, CARE_SURE);
+	order.yes = args_flag(a, "yes");
+	if (all == (a->n_words == 2)) {
 		complain("give either an xid or --orphans");
 		return EXIT_USAGE;
 	}
@@ -256,10 +241,10 @@ int command_at_resolve(struct cli *c, int argc, char **argv)
 	}
 	if (all && (rc = find_credentials(c)) != EXIT_OK)
 		return rc;
-	rc = admin_open(&admin, c, a.words[0], "0s");
+	rc = admin_open(&admin, c, a->words[0], "0s");
 	if (rc == EXIT_OK)
 		rc = all ? resolve_orphans(&admin, &order, &how)
-			 : resolve_one(&admin, a.words[1], &how);
+			 : resolve_one(&admin, a->words[1], &how);
 	db_free(admin.db);
 	return rc;
 }

@@ -7,7 +7,6 @@
 #include "tc/cli/database.h"
 #include "tc/cli/doctor/checks.h"
 #include "tc/cli/mysql/table_list.h"
-#include "tc/cli/options.h"
 #include "tc/cli/table.h"
 
 /*
@@ -392,40 +391,21 @@ static int check_database(struct cli *c, struct db *db,
 	return summary.ready ? EXIT_OK : EXIT_NOT_READY;
 }
 
-int command_at_check(struct cli *c, int argc, char **argv)
+int command_at_check(struct cli *c, const struct args *a)
 {
-	const char *tables = NULL, *trusted = NULL, *functions = NULL;
-	struct check_options o = { 0 };
-	bool strict = false;
-	const struct option options[] = {
-		{ "tables", 0, &tables, NULL },
-		{ "trust-tables", 0, &trusted, NULL },
-		{ "trust-functions", 0, &functions, NULL },
-		{ "undo-table", 0, &o.undo_table, NULL },
-		{ "strict", 0, NULL, &strict },
+	struct check_options o = {
+		.tables = args_split(c, args_text(a, "tables")),
+		.trusted_tables = args_split(c, args_text(a, "trust-tables")),
+		.trusted_functions =
+			args_split(c, args_text(a, "trust-functions")),
+		.undo_table = args_text(a, "undo-table"),
 	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .lists = "tables trust-tables trust-functions",
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_min = 1,
-			  .words_max = 1,
-			  .anonymous = true };
 	struct db *db = NULL;
 	int rc;
 
-	if (!args_begin(c, "at check", &a, &rc))
-		return rc;
-	if (!args_split(c, tables, &o.tables) ||
-	    !args_split(c, trusted, &o.trusted_tables) ||
-	    !args_split(c, functions, &o.trusted_functions)) {
-		complain("out of memory");
-		return EXIT_FAILED;
-	}
-	rc = database_open(c, a.words[0], "the database", &db);
+	rc = database_open(c, a->words[0], "the database", &db);
 	if (rc == EXIT_OK)
-		rc = check_database(c, db, &o, strict);
+		rc = check_database(c, db, &o, args_flag(a, "strict"));
 	db_free(db);
 	return rc;
 }

@@ -1,7 +1,7 @@
 #include "tc/cli/commands.h"
 
+#include "base/decimal.h"
 #include "tc/cli/bench/report_html.h"
-#include "tc/cli/options.h"
 #include "tc/cli/say.h"
 
 #include <errno.h>
@@ -27,16 +27,12 @@ struct bench_options {
 	FILE *page;       /* that file, opened */
 };
 
-static bool parse_count(const char *option, const char *text, uint64_t max,
+static bool parse_count(const struct args *a, const char *option, uint64_t max,
 			uint64_t *out)
 {
-	char *end;
+	const char *text = args_text(a, option);
 
-	if (!text)
-		return true;
-	*out = strtoull(text, &end, 10);
-	if (text[0] >= '0' && text[0] <= '9' && *end == '\0' && *out > 0 &&
-	    *out <= max)
+	if (!text || (decimal_read(bytes_of(text), max, out) && *out > 0))
 		return true;
 	complain("--%s must be a number from 1 to %llu, not \"%s\"", option,
 		 (unsigned long long)max, text);
@@ -214,50 +210,29 @@ static int select_protocol(struct cli *c, struct bench_options *opt,
 	return monitor_http_endpoint(c, p);
 }
 
-int command_bench(struct cli *c, int argc, char **argv)
+int command_bench(struct cli *c, const struct args *a)
 {
-	const char *mode = NULL, *door = "agents", *clients = NULL,
-		   *in_flight = NULL, *branches = NULL, *rate = NULL,
-		   *unfinished = NULL, *duration = "5s";
-	bool in_use = false;
-	struct bench_options opt = { .plan = { .listen = LISTEN } };
-	const struct option options[] = {
-		{ "mode", 'm', &mode, NULL },
-		{ "clients", 'c', &clients, NULL },
-		{ "in-flight", 0, &in_flight, NULL },
-		{ "branches", 'b', &branches, NULL },
-		{ "rate", 0, &rate, NULL },
-		{ "duration", 'd', &duration, NULL },
-		{ "unfinished", 0, &unfinished, NULL },
-		{ "door", 0, &door, NULL },
-		{ "agents", 0, &opt.plan.agents, NULL },
-		{ "seata", 0, &opt.plan.seata, NULL },
-		{ "agent-key", 0, &opt.plan.key, NULL },
-		{ "listen", 0, &opt.plan.listen, NULL },
-		{ "deferred", 0, NULL, &opt.plan.deferred },
-		{ "in-use", 0, NULL, &in_use },
-		{ "html", 0, &opt.html, NULL },
+	const char *door = args_text_or(a, "door", "agents");
+	const char *duration = args_text_or(a, "duration", "5s");
+	const bool is_http = strcmp(door, "http") == 0;
+	struct bench_options opt = {
+		.plan.agents = args_text(a, "agents"),
+		.plan.seata = args_text(a, "seata"),
+		.plan.key = args_text(a, "agent-key"),
+		.plan.listen = args_text_or(a, "listen", LISTEN),
+		.plan.deferred = args_flag(a, "deferred"),
+		.html = args_text(a, "html"),
 	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .lists = "mode",
-			  .options = options,
-			  .n_options = ARRAY_LEN(options) };
-	uint64_t n_clients = 64, n_in_flight, n_branches = 1;
+	uint64_t n_clients = 64, n_in_flight = is_http ? 1 : 8, n_branches = 1;
 	int rc;
 
-	if (!args_begin(c, "bench", &a, &rc))
-		return rc;
-	if (!mode)
-		mode = strcmp(door, "http") == 0 ? "tcc" : "at";
-	n_in_flight = strcmp(door, "http") == 0 ? 1 : 8;
-	if (!parse_modes(&opt, mode) ||
-	    !parse_count("clients", clients, CLIENTS_MAX, &n_clients) ||
-	    !parse_count("in-flight", in_flight, SLOTS_MAX / n_clients,
-			 &n_in_flight) ||
-	    !parse_count("branches", branches, BRANCHES_MAX, &n_branches) ||
-	    !parse_count("rate", rate, RATE_MAX, &opt.plan.rate) ||
-	    !parse_count("unfinished", unfinished, HELD_MAX, &opt.unfinished))
+	if (!parse_modes(&opt,
+			 args_text_or(a, "mode", is_http ? "tcc" : "at")) ||
+	    !parse_count(a, "clients", CLIENTS_MAX, &n_clients) ||
+	    !parse_count(a, "in-flight", SLOTS_MAX / n_clients, &n_in_flight) ||
+	    !parse_count(a, "branches", BRANCHES_MAX, &n_branches) ||
+	    !parse_count(a, "rate", RATE_MAX, &opt.plan.rate) ||
+	    !parse_count(a, "unfinished", HELD_MAX, &opt.unfinished))
 		return EXIT_USAGE;
 	if (!parse_span(duration, &opt.ms) || opt.ms == 0 ||
 	    opt.ms > SPAN_MS_MAX) {
@@ -270,7 +245,7 @@ int command_bench(struct cli *c, int argc, char **argv)
 	opt.plan.in_flight = (size_t)n_in_flight;
 	opt.plan.branches = (size_t)n_branches;
 	rc = select_protocol(c, &opt, door);
-	if (rc == EXIT_OK && !in_use)
+	if (rc == EXIT_OK && !args_flag(a, "in-use"))
 		rc = monitor_require_unused(c);
 	if (rc == EXIT_OK)
 		rc = monitor_require_no_benchmark(c);

@@ -3,7 +3,6 @@
 #include "base/status.h"
 #include "tc/cli/client.h"
 #include "tc/cli/help.h"
-#include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/terms.h"
 #include "tc/cli/token.h"
@@ -48,51 +47,9 @@ static void offer(struct completion *x, struct bytes word, struct bytes about)
 	buf_put_char(out, '\n');
 }
 
-static struct bytes until(const char *text, const char *stop)
-{
-	return (struct bytes){ (const uint8_t *)text, strcspn(text, stop) };
-}
-
 /* ---- options, from a page ---- */
 
-struct line {
-	struct bytes name;  /* "--limit" */
-	char letter;        /* 'n', or 0 */
-	struct bytes value; /* "N", or empty */
-	struct bytes about;
-};
-
-/* The next line of the page that is about an option. */
-static bool next_option(const char **at, struct line *out)
-{
-	const char *p = *at;
-
-	while ((p = strstr(p, "\n  -")) != NULL) {
-		const char *word = p + 3;
-
-		*out = (struct line){ .letter = 0 };
-		p = word;
-		if (word[1] != '-' && word[2] == ',') {
-			out->letter = word[1];
-			word += strlen("-x, ");
-		}
-		if (strncmp(word, "--", 2) != 0)
-			continue;
-		out->name = until(word, " \n");
-		word += out->name.len;
-		if (word[0] == ' ' && word[1] != ' ') {
-			out->value = until(word + 1, " \n");
-			word += 1 + out->value.len;
-		}
-		word += strspn(word, " ");
-		out->about = until(word, "\n");
-		*at = word;
-		return true;
-	}
-	return false;
-}
-
-static bool spells(const struct line *o, const char *word)
+static bool spells(const struct help_option *o, const char *word)
 {
 	return bytes_equal(o->name, bytes_of(word)) ||
 	       (o->letter && word[0] == '-' && word[1] == o->letter &&
@@ -103,12 +60,12 @@ static bool spells(const struct line *o, const char *word)
 static struct bytes wants(const char *page, const char *word)
 {
 	const char *const pages[] = { page, help_text("") };
-	struct line o;
+	struct help_option o;
 
 	for (size_t i = 0; i < ARRAY_LEN(pages); i++) {
 		const char *at = pages[i];
 
-		while (at && next_option(&at, &o))
+		while (at && help_next_option(&at, &o))
 			if (spells(&o, word))
 				return o.value;
 	}
@@ -118,12 +75,12 @@ static struct bytes wants(const char *page, const char *word)
 static void offer_options(struct completion *x)
 {
 	const char *const pages[] = { x->page, help_text("") };
-	struct line o;
+	struct help_option o;
 
 	for (size_t i = 0; i < ARRAY_LEN(pages); i++) {
 		const char *at = pages[i];
 
-		while (at && next_option(&at, &o))
+		while (at && help_next_option(&at, &o))
 			offer(x, o.name, o.about);
 	}
 }
@@ -152,7 +109,7 @@ static void offer_commands(struct completion *x)
 
 	for (size_t i = 0; i < help_pages(); i++) {
 		const char *name = help_command(i);
-		struct bytes word = until(name, " ");
+		struct bytes word = help_until(name, " ");
 
 		if (!*name || (x->group && !in_group(name, x->group)))
 			continue;
@@ -260,7 +217,7 @@ static struct bytes usage_word(const struct completion *x, size_t i)
 		struct bytes word;
 
 		p += strspn(p, " [");
-		word = until(p, " ]\n");
+		word = help_until(p, " ]\n");
 		if (word.len == 0 || *p == '-')
 			return bytes_of("");
 		if (i == 0)
@@ -329,9 +286,9 @@ static struct bytes take_words(struct completion *x)
 	return value;
 }
 
-int command_complete(struct cli *c, int argc, char **argv)
+int command_complete(struct cli *c, const struct args *a)
 {
-	struct completion x = { .cli = c, .words = argv, .n = argc };
+	struct completion x = { .cli = c, .words = a->argv, .n = a->argc };
 	int null = open("/dev/null", O_WRONLY | O_CLOEXEC);
 	struct bytes value;
 
@@ -339,7 +296,7 @@ int command_complete(struct cli *c, int argc, char **argv)
 		(void)dup2(null, STDERR_FILENO);
 	c->timeout_ms = PATIENCE_MS;
 	x.command = "";
-	x.typed = argc > 0 ? argv[argc - 1] : "";
+	x.typed = x.n > 0 ? x.words[x.n - 1] : "";
 	value = take_words(&x);
 	if (value.len > 0)
 		(void)offer_value(&x, value);

@@ -1,6 +1,5 @@
 #include "tc/cli/commands.h"
 
-#include "tc/cli/options.h"
 #include "tc/cli/say.h"
 
 /*
@@ -63,27 +62,19 @@ static const char fish[] =
 	"end\n"
 	"complete -c treaty -f -a '(__treaty_complete)'\n";
 
-int command_completion(struct cli *c, int argc, char **argv)
+int command_completion(struct cli *c, const struct args *a)
 {
 	static const struct {
 		const char *name;
 		const char *script;
 	} shells[] = { { "bash", bash }, { "zsh", zsh }, { "fish", fish } };
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .words_min = 1,
-			  .words_max = 1,
-			  .anonymous = true };
-	int rc;
 
-	if (!args_begin(c, "completion", &a, &rc))
-		return rc;
 	for (size_t i = 0; i < ARRAY_LEN(shells); i++) {
-		if (strcmp(a.words[0], shells[i].name) != 0)
+		if (strcmp(a->words[0], shells[i].name) != 0)
 			continue;
 		buf_put_text(&c->out, shells[i].script);
 		return EXIT_OK;
 	}
-	complain("no completions for %s; use bash, zsh or fish", a.words[0]);
+	complain("no completions for %s; use bash, zsh or fish", a->words[0]);
 	return EXIT_USAGE;
 }

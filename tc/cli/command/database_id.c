@@ -4,7 +4,6 @@
 #include "rm-agent/at/capture/agent/state.h"
 #include "rm-agent/identity/lineage.h"
 #include "tc/cli/database.h"
-#include "tc/cli/options.h"
 #include "tc/cli/repair/undo_rows.h"
 #include "tc/cli/say.h"
 
@@ -211,41 +210,31 @@ static int record_decree(struct cli *c, struct db *db, const char *name,
 	return EXIT_OK;
 }
 
-static int run_decree(struct cli *c, int argc, char **argv, const char *command,
-		      enum decree decree)
+static int run_decree(struct cli *c, const struct args *a, enum decree decree)
 {
-	const char *name = NULL;
-	const struct option options[] = { { "resource", 0, &name, NULL } };
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = decree == DECREE_ADOPT,
-			  .words_min = 1,
-			  .words_max = 1,
-			  .anonymous = true };
+	const char *name =
+		decree == DECREE_ADOPT ? args_text(a, "resource") : NULL;
 	struct db *db = NULL;
 	int rc;
 
-	if (!args_begin(c, command, &a, &rc))
-		return rc;
-	rc = database_open(c, a.words[0], "the database", &db);
+	rc = database_open(c, a->words[0], "the database", &db);
 	if (rc == EXIT_OK)
 		rc = record_decree(c, db, name, decree);
 	db_free(db);
 	return rc;
 }
 
-int command_database_init(struct cli *c, int argc, char **argv)
+int command_database_init(struct cli *c, const struct args *a)
 {
-	return run_decree(c, argc, argv, "database init", DECREE_INIT);
+	return run_decree(c, a, DECREE_INIT);
 }
 
-int command_database_rename(struct cli *c, int argc, char **argv)
+int command_database_rename(struct cli *c, const struct args *a)
 {
-	return run_decree(c, argc, argv, "database rename", DECREE_RENAME);
+	return run_decree(c, a, DECREE_RENAME);
 }
 
-int command_database_adopt(struct cli *c, int argc, char **argv)
+int command_database_adopt(struct cli *c, const struct args *a)
 {
-	return run_decree(c, argc, argv, "database adopt", DECREE_ADOPT);
+	return run_decree(c, a, DECREE_ADOPT);
 }

@@ -31,17 +31,16 @@ static void exec_installed_proxy(char **argv)
 	}
 }
 
-static int exec_proxy(struct cli *c, const char *command, char *action,
-		      int argc, char **argv)
+static int exec_proxy(struct cli *c, const struct args *a, char *action)
 {
 	static char program[] = PROXY;
-	char **all = arena_array(&c->arena, (size_t)argc + 3, sizeof *all);
+	char **all = arena_array(&c->arena, (size_t)a->argc + 3, sizeof *all);
 
-	for (int i = 0; i < argc && strcmp(argv[i], "--") != 0; i++)
-		c->help |= strcmp(argv[i], "--help") == 0 ||
-			   strcmp(argv[i], "-h") == 0;
+	for (int i = 0; i < a->argc && strcmp(a->argv[i], "--") != 0; i++)
+		c->help |= strcmp(a->argv[i], "--help") == 0 ||
+			   strcmp(a->argv[i], "-h") == 0;
 	if (c->help) {
-		print_help(c, command);
+		print_help(c, a->command);
 		return EXIT_OK;
 	}
 	if (!all) {
@@ -50,31 +49,31 @@ static int exec_proxy(struct cli *c, const char *command, char *action,
 	}
 	all[0] = program;
 	all[1] = action;
-	memcpy(all + (action ? 2 : 1), argv, (size_t)argc * sizeof *all);
+	memcpy(all + (action ? 2 : 1), a->argv, (size_t)a->argc * sizeof *all);
 	exec_installed_proxy(all);
 	(void)execvp(PROXY, all);
 	complain("treaty %s needs " PROXY
 		 ", in ../sbin of this program or in PATH: %s",
-		 command, strerror(errno));
+		 a->command, strerror(errno));
 	return EXIT_NOT_STARTED;
 }
 
-int command_run(struct cli *c, int argc, char **argv)
+int command_run(struct cli *c, const struct args *a)
 {
-	return exec_proxy(c, "run", (char[]){ "--run" }, argc, argv);
+	return exec_proxy(c, a, (char[]){ "--run" });
 }
 
-int command_dev(struct cli *c, int argc, char **argv)
+int command_dev(struct cli *c, const struct args *a)
 {
-	return exec_proxy(c, "dev", (char[]){ "--dev" }, argc, argv);
+	return exec_proxy(c, a, (char[]){ "--dev" });
 }
 
-int command_proxy(struct cli *c, int argc, char **argv)
+int command_proxy(struct cli *c, const struct args *a)
 {
-	return exec_proxy(c, "proxy", NULL, argc, argv);
+	return exec_proxy(c, a, NULL);
 }
 
-int command_agent_run(struct cli *c, int argc, char **argv)
+int command_agent_run(struct cli *c, const struct args *a)
 {
-	return exec_proxy(c, "agent run", (char[]){ "--agent" }, argc, argv);
+	return exec_proxy(c, a, (char[]){ "--agent" });
 }

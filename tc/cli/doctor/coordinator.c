@@ -19,10 +19,10 @@ static int get_path(struct cli *c, const char *path, struct answer *out)
 
 static void select_from_list(struct cli *c)
 {
-	const char *const *servers = NULL;
+	const char *const *servers = args_split(c, c->server);
 	int rc = EXIT_FAILED;
 
-	if (!strchr(c->server, ',') || !args_split(c, c->server, &servers))
+	if (!strchr(c->server, ','))
 		return;
 	for (; rc != EXIT_OK && *servers; servers++) {
 		struct answer a;

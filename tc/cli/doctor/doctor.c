@@ -3,7 +3,6 @@
 #include "tc/cli/database.h"
 #include "tc/cli/doctor/checks.h"
 #include "tc/cli/doctor/service_url.h"
-#include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/token.h"
 
@@ -106,26 +105,12 @@ static void examine_database(struct doctor *d, const char *dsn, size_t number)
 	db_free(db);
 }
 
-int command_doctor(struct cli *c, int argc, char **argv)
+int command_doctor(struct cli *c, const struct args *a)
 {
-	const char *ignore = NULL, *const *codes = NULL;
-	const struct option options[] = { { "ignore", 0, &ignore, NULL } };
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .lists = "ignore",
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_max = ARRAY_LEN(a.words),
-			  .anonymous = true };
+	const char *const *codes = args_split(c, args_text(a, "ignore"));
 	struct doctor d = { .cli = c };
 	int rc;
 
-	if (!args_begin(c, "doctor", &a, &rc))
-		return rc;
-	if (!args_split(c, ignore, &codes)) {
-		complain("out of memory");
-		return EXIT_FAILED;
-	}
 	for (; codes && *codes; codes++) {
 		if (!doctor_ignore(&d, *codes)) {
 			complain(
@@ -144,9 +129,9 @@ int command_doctor(struct cli *c, int argc, char **argv)
 
 	doctor_check_environment(&d);
 	doctor_check_coordinator(&d);
-	for (size_t i = 0; i < a.n_words; i++)
-		examine_database(&d, a.words[i], i + 1);
-	if (a.n_words == 0) {
+	for (size_t i = 0; i < a->n_words; i++)
+		examine_database(&d, a->words[i], i + 1);
+	if (a->n_words == 0) {
 		d.subject = "Databases";
 		doctor_add(&d, DOCTOR_DATABASE, FOUND_UNCHECKED,
 			   "no DSN was given");

@@ -4,7 +4,6 @@
 #include "base/json.h"
 #include "tc/cli/command/find/pages.h"
 #include "tc/cli/database.h"
-#include "tc/cli/options.h"
 #include "tc/cli/progress.h"
 #include "tc/cli/purge/tables.h"
 #include "tc/cli/table.h"
@@ -290,7 +289,6 @@ static int purge_database(struct purge_run *p, const char *tables)
 {
 	struct arena *arena = &p->cli->arena;
 	const uint64_t age_s = (p->age_ms + 999) / 1000;
-	const char *const *names = NULL;
 	uint64_t now_s = 0;
 	int rc;
 
@@ -306,15 +304,13 @@ static int purge_database(struct purge_run *p, const char *tables)
 		rc = purge_find_tables(p->db, tables && strchr(tables, '.'),
 				       arena, &p->tables);
 	p->outcomes = arena_array(arena, p->tables.n + 1, sizeof *p->outcomes);
-	if (!p->outcomes || !args_split(p->cli, tables, &names))
-		rc = E_NOMEM;
 	if (rc != OK) {
 		complain("cannot list the tables, so nothing was deleted: %s",
 			 failure_text(p, rc));
 		return EXIT_FAILED;
 	}
 	p->before_s = now_s > age_s ? now_s - age_s : 0;
-	rc = select_tables(p, names);
+	rc = select_tables(p, args_split(p->cli, tables));
 	if (rc != EXIT_OK)
 		return rc;
 	rc = check_age(p);
@@ -331,27 +327,15 @@ static int purge_database(struct purge_run *p, const char *tables)
 	return rc;
 }
 
-int command_database_purge(struct cli *c, int argc, char **argv)
+int command_database_purge(struct cli *c, const struct args *a)
 {
-	struct purge_run p = { .cli = c };
-	const char *age = NULL, *tables = NULL;
-	const struct option options[] = {
-		{ "min-age", 0, &age, NULL }, /* --older-than; see terms.c */
-		{ "tables", 0, &tables, NULL },
-		{ "dry-run", 0, NULL, &p.dry_run },
-		{ "force", 0, NULL, &p.force },
-	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_min = 1,
-			  .words_max = 1,
-			  .lists = "tables" };
+	struct purge_run p = { .cli = c,
+			       .dry_run = args_flag(a, "dry-run"),
+			       .force = args_flag(a, "force") };
+	const char *age = args_text(a, "older-than");
+	const char *tables = args_text(a, "tables");
 	int rc;
 
-	if (!args_begin(c, "database purge", &a, &rc))
-		return rc;
 	if (!age || !parse_span(age, &p.age_ms) || p.age_ms < 1000) {
 		complain(
 			"give --older-than with a time from 1s to 365d, such as 30d");
@@ -362,7 +346,7 @@ int command_database_purge(struct cli *c, int argc, char **argv)
 			"--tables is empty; name a table, or leave the option out");
 		return EXIT_USAGE;
 	}
-	rc = database_open(c, a.words[0], "the database", &p.db);
+	rc = database_open(c, a->words[0], "the database", &p.db);
 	if (rc == EXIT_OK)
 		rc = purge_database(&p, tables);
 	db_free(p.db);

@@ -2,7 +2,6 @@
 #include "tc/cli/commands.h"
 
 #include "base/json.h"
-#include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/secret.h"
 #include "tc/cli/store/copy.h"
@@ -347,53 +346,39 @@ static int into_database(struct backup *b, const char *url)
 	return rc;
 }
 
-static int back_up(struct cli *c, bool restoring, int argc, char **argv)
+static int back_up(struct cli *c, bool restoring, const struct args *a)
 {
-	const char *file = NULL;
-	const struct option options[] = { { "password-file", 0, &file, NULL } };
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_min = 2,
-			  .words_max = 2,
-			  .anonymous = true };
 	struct backup b = { .cli = c, .restoring = restoring, .lock = -1 };
 	struct bytes to;
 	int rc;
 
-	if (!args_begin(c, restoring ? "store restore" : "store backup", &a,
-			&rc))
-		return rc;
-	if (is_database(a.words[restoring ? 0 : 1])) {
+	if (is_database(a->words[restoring ? 0 : 1])) {
 		complain("a backup is a directory, not a URL");
 		return EXIT_USAGE;
 	}
-	if (!read_store_password(c, file, &b.password))
+	if (!read_store_password(c, args_text(a, "password-file"), &b.password))
 		return EXIT_USAGE;
 	(void)umask(077); /* the store has keys and password hashes */
 	b.began_wall_ms = clock_wall_ms();
-	b.from = a.words[0];
-	to = bytes_of(a.words[1]);
+	b.from = a->words[0];
+	to = bytes_of(a->words[1]);
 	while (to.len > 1 && to.data[to.len - 1] == '/')
 		to.len--;
-	if (is_database(a.words[1]))
-		rc = into_database(&b, a.words[1]);
-	else if ((a.words[1] = arena_text(&c->arena, to)))
-		rc = into_directory(&b, a.words[1]);
+	if (is_database(a->words[1]))
+		rc = into_database(&b, a->words[1]);
 	else
-		rc = fail_on("the target");
+		rc = into_directory(&b, arena_text(&c->arena, to));
 	if (rc == EXIT_OK)
 		print_backup_summary(&b);
 	return rc;
 }
 
-int command_store_backup(struct cli *c, int argc, char **argv)
+int command_store_backup(struct cli *c, const struct args *a)
 {
-	return back_up(c, false, argc, argv);
+	return back_up(c, false, a);
 }
 
-int command_store_restore(struct cli *c, int argc, char **argv)
+int command_store_restore(struct cli *c, const struct args *a)
 {
-	return back_up(c, true, argc, argv);
+	return back_up(c, true, a);
 }

@@ -2,7 +2,6 @@
 
 #include "base/json.h"
 #include "tc/auth/book.h"
-#include "tc/cli/options.h"
 #include "tc/cli/progress.h"
 #include "tc/cli/say.h"
 #include "tc/cli/store/open.h"
@@ -372,24 +371,14 @@ static int check(struct check *x)
 	return x->problems > 0 ? EXIT_FAILED : EXIT_OK;
 }
 
-int command_store_check(struct cli *c, int argc, char **argv)
+int command_store_check(struct cli *c, const struct args *a)
 {
-	const char *data_dir = NULL;
-	const struct option options[] = { { "data-dir", 0, &data_dir, NULL } };
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_max = 1,
-			  .anonymous = true };
 	struct check x = { .problems = 0 };
 	int rc;
 
-	if (!args_begin(c, "store check", &a, &rc))
-		return rc;
 	buf_init(&x.text, &c->arena.as_mem);
-	rc = offline_open(&x.o, c, a.n_words ? a.words[0] : NULL, data_dir,
-			  false);
+	rc = offline_open(&x.o, c, a->n_words ? a->words[0] : NULL,
+			  args_text(a, "data-dir"), false);
 	if (rc == EXIT_OK)
 		rc = check(&x);
 	offline_close(&x.o);

@@ -1,7 +1,6 @@
 #include "tc/cli/commands.h"
 
 #include "base/json.h"
-#include "tc/cli/options.h"
 #include "tc/cli/progress.h"
 #include "tc/cli/say.h"
 #include "tc/cli/store/open.h"
@@ -72,24 +71,14 @@ static int compact(struct compact *x)
 	return EXIT_OK;
 }
 
-int command_store_compact(struct cli *c, int argc, char **argv)
+int command_store_compact(struct cli *c, const struct args *a)
 {
-	const char *data_dir = NULL;
-	const struct option options[] = { { "data-dir", 0, &data_dir, NULL } };
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_max = 1,
-			  .anonymous = true };
 	struct compact x = { .ticks = 0 };
 	int rc;
 
-	if (!args_begin(c, "store compact", &a, &rc))
-		return rc;
 	buf_init(&x.path, &c->arena.as_mem);
-	rc = offline_open(&x.o, c, a.n_words ? a.words[0] : NULL, data_dir,
-			  true);
+	rc = offline_open(&x.o, c, a->n_words ? a->words[0] : NULL,
+			  args_text(a, "data-dir"), true);
 	if (rc == EXIT_OK)
 		rc = compact(&x);
 	offline_close(&x.o);

@@ -2,7 +2,6 @@
 
 #include "base/json.h"
 #include "tc/cli/commands.h"
-#include "tc/cli/options.h"
 #include "tc/cli/progress.h"
 #include "tc/cli/say.h"
 #include "tc/cli/secret.h"
@@ -357,33 +356,22 @@ static int unseal(struct side *sealed, struct side *abandoned)
 	return EXIT_OK;
 }
 
-int command_store_unseal(struct cli *c, int argc, char **argv)
+int command_store_unseal(struct cli *c, const struct args *a)
 {
-	const char *file = NULL, *password;
-	bool force = false;
-	const struct option options[] = { { "password-file", 0, &file, NULL },
-					  { "force", 0, NULL, &force } };
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_min = 1,
-			  .words_max = 2,
-			  .anonymous = true };
+	const bool force = args_flag(a, "force");
+	const char *password;
 	struct side sealed, abandoned;
 	int rc;
 
-	if (!args_begin(c, "store unseal", &a, &rc))
-		return rc;
-	if (force == (a.n_words == 2)) {
+	if (force == (a->n_words == 2)) {
 		complain(
 			"name the copy, so that it can be checked and disabled; or, if it no longer exists, pass --force instead");
 		return EXIT_USAGE;
 	}
-	if (!read_store_password(c, file, &password))
+	if (!read_store_password(c, args_text(a, "password-file"), &password))
 		return EXIT_USAGE;
-	side_init(&sealed, c, a.words[0], password);
-	side_init(&abandoned, c, force ? "" : a.words[1], password);
+	side_init(&sealed, c, a->words[0], password);
+	side_init(&abandoned, c, force ? "" : a->words[1], password);
 	rc = open_existing(&sealed);
 	if (rc == EXIT_OK && !force)
 		rc = open_existing(&abandoned);
@@ -394,26 +382,16 @@ int command_store_unseal(struct cli *c, int argc, char **argv)
 	return rc;
 }
 
-int command_store_copy(struct cli *c, int argc, char **argv)
+int command_store_copy(struct cli *c, const struct args *a)
 {
-	const char *file = NULL, *password = NULL;
-	const struct option options[] = { { "password-file", 0, &file, NULL } };
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_min = 2,
-			  .words_max = 2,
-			  .anonymous = true };
+	const char *password = NULL;
 	struct copy_run x = { .copied = { 0 } };
 	int rc;
 
-	if (!args_begin(c, "store copy", &a, &rc))
-		return rc;
-	if (!read_store_password(c, file, &password))
+	if (!read_store_password(c, args_text(a, "password-file"), &password))
 		return EXIT_USAGE;
-	side_init(&x.from, c, a.words[0], password);
-	side_init(&x.to, c, a.words[1], password);
+	side_init(&x.from, c, a->words[0], password);
+	side_init(&x.to, c, a->words[1], password);
 	rc = open_existing(&x.from);
 	if (rc == EXIT_OK)
 		rc = is_database(x.to.where)

@@ -3,7 +3,6 @@
 #include "base/credential.h"
 #include "base/json.h"
 #include "base/lock_key.h"
-#include "tc/cli/options.h"
 #include "tc/cli/progress.h"
 #include "tc/cli/say.h"
 #include "tc/cli/store/open.h"
@@ -403,29 +402,16 @@ static int take_number(struct dump *x, const char *xid)
 	return EXIT_USAGE;
 }
 
-int command_store_dump(struct cli *c, int argc, char **argv)
+int command_store_dump(struct cli *c, const struct args *a)
 {
-	const char *data_dir = NULL, *xid = NULL;
-	const struct option options[] = {
-		{ "data-dir", 0, &data_dir, NULL },
-		{ "xid", 0, &xid, NULL },
-	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_max = 1,
-			  .anonymous = true };
 	struct dump x = { .seen = 0 };
 	int rc;
 
-	if (!args_begin(c, "store dump", &a, &rc))
-		return rc;
-	rc = take_number(&x, xid);
+	rc = take_number(&x, args_text(a, "xid"));
 	if (rc != EXIT_OK)
 		return rc;
-	rc = offline_open(&x.o, c, a.n_words ? a.words[0] : NULL, data_dir,
-			  false);
+	rc = offline_open(&x.o, c, a->n_words ? a->words[0] : NULL,
+			  args_text(a, "data-dir"), false);
 	if (rc == EXIT_OK)
 		rc = dump(&x);
 	offline_close(&x.o);

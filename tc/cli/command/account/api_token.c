@@ -3,7 +3,6 @@
 #include "base/json.h"
 #include "tc/cli/client.h"
 #include "tc/cli/command/account/expiry.h"
-#include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/secret.h"
 #include "tc/cli/table.h"
@@ -60,15 +59,12 @@ static void print_tokens(struct cli *c, const cJSON *tokens)
 	table_print(&t);
 }
 
-int command_token_list(struct cli *c, int argc, char **argv)
+int command_token_list(struct cli *c, const struct args *)
 {
-	struct args a = { .argc = argc, .argv = argv };
 	struct answer answer;
 	struct url u;
 	int rc;
 
-	if (!args_begin(c, "token list", &a, &rc))
-		return rc;
 	url_init(&u, c, "/api/v1/tokens");
 	rc = ask(c, &u, NULL, &answer);
 	if (rc == EXIT_OK && c->json)
@@ -156,30 +152,18 @@ static int hand_out(struct cli *c, const struct order *o,
 	return rc;
 }
 
-int command_token_create(struct cli *c, int argc, char **argv)
+int command_token_create(struct cli *c, const struct args *a)
 {
-	struct order o = { .label = NULL };
-	const struct option options[] = {
-		{ "scope", 0, &o.scopes, NULL },
-		{ "expires", 0, &o.expires, NULL },
-		{ "out", 'o', &o.file, NULL },
-		{ "reason", 'r', &o.reason, NULL },
-	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .lists = "scope",
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_min = 1,
-			  .words_max = 1 };
+	const struct order o = { .label = a->words[0],
+				 .scopes = args_text(a, "scope"),
+				 .expires = args_text(a, "expires"),
+				 .file = args_text(a, "out"),
+				 .reason = args_text(a, "reason") };
 	struct answer answer;
 	struct buf body;
 	struct url u;
 	int rc;
 
-	if (!args_begin(c, "token create", &a, &rc))
-		return rc;
-	o.label = a.words[0];
 	buf_init(&body, &c->arena.as_mem);
 	rc = put_order(&body, &o);
 	if (rc != EXIT_OK)
@@ -196,33 +180,21 @@ int command_token_create(struct cli *c, int argc, char **argv)
 	return rc;
 }
 
-int command_token_set(struct cli *c, int argc, char **argv)
+int command_token_set(struct cli *c, const struct args *a)
 {
-	struct order o = { .label = NULL };
-	const struct option options[] = {
-		{ "scope", 0, &o.scopes, NULL },
-		{ "reason", 'r', &o.reason, NULL },
-	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .lists = "scope",
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_min = 1,
-			  .words_max = 1 };
+	const struct order o = { .scopes = args_text(a, "scope"),
+				 .reason = args_text(a, "reason") };
 	struct answer answer;
 	struct buf body;
 	struct url u;
 	int rc;
 
-	if (!args_begin(c, "token set", &a, &rc))
-		return rc;
 	buf_init(&body, &c->arena.as_mem);
 	rc = put_order(&body, &o);
 	if (rc != EXIT_OK)
 		return rc;
 	url_init(&u, c, "/api/v1/tokens");
-	url_segment(&u, a.words[0]);
+	url_segment(&u, a->words[0]);
 	rc = ask(c, &u, &body, &answer);
 	if (rc == EXIT_OK && c->json) {
 		answer_pass(c, &answer);
@@ -237,25 +209,15 @@ int command_token_set(struct cli *c, int argc, char **argv)
 	return rc;
 }
 
-int command_token_revoke(struct cli *c, int argc, char **argv)
+int command_token_revoke(struct cli *c, const struct args *a)
 {
-	const char *reason = NULL;
-	const struct option options[] = { { "reason", 'r', &reason, NULL } };
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_min = 1,
-			  .words_max = 1 };
 	struct answer answer;
 	struct url u;
 	int rc;
 
-	if (!args_begin(c, "token revoke", &a, &rc))
-		return rc;
 	url_init(&u, c, "/api/v1/tokens");
-	url_segment(&u, a.words[0]);
-	url_param(&u, "reason", reason);
+	url_segment(&u, a->words[0]);
+	url_param(&u, "reason", args_text(a, "reason"));
 	u.drop = true;
 	rc = ask(c, &u, NULL, &answer);
 	if (rc == EXIT_OK && c->json) {

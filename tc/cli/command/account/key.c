@@ -3,7 +3,6 @@
 #include "base/json.h"
 #include "tc/cli/client.h"
 #include "tc/cli/command/account/expiry.h"
-#include "tc/cli/options.h"
 #include "tc/cli/order.h"
 #include "tc/cli/say.h"
 #include "tc/cli/table.h"
@@ -100,17 +99,14 @@ static void keys_url(struct url *u, struct cli *c, const char *application)
 	url_segment(u, "keys");
 }
 
-int command_key_list(struct cli *c, int argc, char **argv)
+int command_key_list(struct cli *c, const struct args *a)
 {
-	struct args a = { .argc = argc, .argv = argv, .words_max = 1 };
 	const char *application;
 	struct answer answer;
 	struct url u;
 	int rc;
 
-	if (!args_begin(c, "key list", &a, &rc))
-		return rc;
-	application = a.n_words ? a.words[0] : NULL;
+	application = a->n_words ? a->words[0] : NULL;
 	keys_url(&u, c, application);
 	rc = ask(c, &u, NULL, &answer);
 	if (rc == EXIT_OK && c->json)
@@ -322,31 +318,19 @@ static int create(struct cli *c, const struct key_order *o,
 	return rc;
 }
 
-int command_key_create(struct cli *c, int argc, char **argv)
+int command_key_create(struct cli *c, const struct args *a)
 {
-	struct key_order o = { .own = false };
-	const struct option options[] = {
-		{ "resources", 0, &o.resources, NULL },
-		{ "own-transactions", 0, NULL, &o.own },
-		{ "backoffice", 0, NULL, &o.backoffice },
-		{ "expires", 0, &o.expires, NULL },
-		{ "out", 'o', &o.file, NULL },
-		{ "reason", 'r', &o.reason, NULL },
-		{ "yes", 'y', NULL, &o.yes },
-	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .lists = "resources",
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_min = 1,
-			  .words_max = 1 };
+	struct key_order o = { .application = a->words[0],
+			       .resources = args_text(a, "resources"),
+			       .expires = args_text(a, "expires"),
+			       .reason = args_text(a, "reason"),
+			       .file = args_text(a, "out"),
+			       .backoffice = args_flag(a, "backoffice"),
+			       .own = args_flag(a, "own-transactions"),
+			       .yes = args_flag(a, "yes") };
 	struct buf body;
 	int fd = -1, rc;
 
-	if (!args_begin(c, "key create", &a, &rc))
-		return rc;
-	o.application = a.words[0];
 	rc = make_body(c, &o, &body);
 	if (rc == EXIT_OK && o.file)
 		rc = open_file(o.file, &fd);
@@ -359,30 +343,17 @@ int command_key_create(struct cli *c, int argc, char **argv)
 
 /* ---- revoke ---- */
 
-int command_key_revoke(struct cli *c, int argc, char **argv)
+int command_key_revoke(struct cli *c, const struct args *a)
 {
-	bool allow_unsigned = false;
-	const char *reason = NULL;
-	const struct option options[] = {
-		{ "allow-unsigned", 0, NULL, &allow_unsigned },
-		{ "reason", 'r', &reason, NULL },
-	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_min = 2,
-			  .words_max = 2 };
 	struct answer answer;
 	struct url u;
 	int rc;
 
-	if (!args_begin(c, "key revoke", &a, &rc))
-		return rc;
-	keys_url(&u, c, a.words[0]);
-	url_segment(&u, a.words[1]);
-	url_param(&u, "allow_unsigned", allow_unsigned ? "1" : NULL);
-	url_param(&u, "reason", reason);
+	keys_url(&u, c, a->words[0]);
+	url_segment(&u, a->words[1]);
+	url_param(&u, "allow_unsigned",
+		  args_flag(a, "allow-unsigned") ? "1" : NULL);
+	url_param(&u, "reason", args_text(a, "reason"));
 	u.drop = true;
 	rc = ask(c, &u, NULL, &answer);
 	if (rc == EXIT_OK && c->json) {
@@ -393,12 +364,12 @@ int command_key_revoke(struct cli *c, int argc, char **argv)
 		buf_printf(&c->out,
 			   " of %s revoked; agents that used it are "
 			   "disconnected\n",
-			   a.words[0]);
+			   a->words[0]);
 		if (json_member(answer.json, "unsigned"))
 			buf_printf(
 				&c->out,
 				"any agent can now connect as %s without a key\n",
-				a.words[0]);
+				a->words[0]);
 	}
 	answer_free(&answer);
 	return rc;

@@ -2,7 +2,6 @@
 
 #include "base/json.h"
 #include "tc/cli/client.h"
-#include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/secret.h"
 #include "tc/cli/token.h"
@@ -97,27 +96,22 @@ static int log_in(struct cli *c, const char *user, const char *password)
 	return choose_another(c, password);
 }
 
-int command_login(struct cli *c, int argc, char **argv)
+int command_login(struct cli *c, const struct args *a)
 {
-	struct args a = {
-		.argc = argc, .argv = argv, .words_min = 1, .words_max = 1
-	};
 	const char *password;
 	int rc;
 
-	if (!args_begin(c, "login", &a, &rc))
-		return rc;
 	if (!sessions_path(c))
 		return no_home();
 	password = read_password(c, "password: ");
 	if (!password)
 		return EXIT_USAGE;
-	rc = log_in(c, a.words[0], password);
+	rc = log_in(c, a->words[0], password);
 	if (rc == EXIT_OK)
 		rc = keep_session(c);
 	if (rc == EXIT_OK)
 		buf_printf(&c->out, "logged in at %s as %s\n", c->server,
-			   a.words[0]);
+			   a->words[0]);
 	return rc;
 }
 
@@ -136,14 +130,11 @@ static int find_session(struct cli *c)
 
 /* ---- password ---- */
 
-int command_password(struct cli *c, int argc, char **argv)
+int command_password(struct cli *c, const struct args *)
 {
-	struct args a = { .argc = argc, .argv = argv };
 	const char *old;
 	int rc;
 
-	if (!args_begin(c, "password", &a, &rc))
-		return rc;
 	rc = find_session(c);
 	if (rc != EXIT_OK)
 		return rc;
@@ -158,16 +149,13 @@ int command_password(struct cli *c, int argc, char **argv)
 
 /* ---- logout ---- */
 
-int command_logout(struct cli *c, int argc, char **argv)
+int command_logout(struct cli *c, const struct args *)
 {
-	struct args a = { .argc = argc, .argv = argv };
 	struct answer answer;
 	struct buf body;
 	struct url u;
 	int rc;
 
-	if (!args_begin(c, "logout", &a, &rc))
-		return rc;
 	rc = find_session(c);
 	if (rc != EXIT_OK)
 		return rc;
@@ -204,15 +192,12 @@ static void print_list(struct cli *c, const cJSON *list)
 	buf_put_char(&c->out, '\n');
 }
 
-int command_whoami(struct cli *c, int argc, char **argv)
+int command_whoami(struct cli *c, const struct args *)
 {
-	struct args a = { .argc = argc, .argv = argv };
 	struct answer answer;
 	struct url u;
 	int rc;
 
-	if (!args_begin(c, "whoami", &a, &rc))
-		return rc;
 	url_init(&u, c, "/api/v1/me");
 	rc = ask(c, &u, NULL, &answer);
 	if (rc == EXIT_OK && c->json) {

@@ -2,7 +2,6 @@
 
 #include "base/json.h"
 #include "tc/cli/client.h"
-#include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/secret.h"
 #include "tc/cli/table.h"
@@ -49,15 +48,12 @@ static void print_users(struct cli *c, const cJSON *users)
 	table_print(&t);
 }
 
-int command_user_list(struct cli *c, int argc, char **argv)
+int command_user_list(struct cli *c, const struct args *)
 {
-	struct args a = { .argc = argc, .argv = argv };
 	struct answer answer;
 	struct url u;
 	int rc;
 
-	if (!args_begin(c, "user list", &a, &rc))
-		return rc;
 	users_url(&u, c, NULL);
 	rc = ask(c, &u, NULL, &answer);
 	if (rc == EXIT_OK && c->json)
@@ -97,29 +93,14 @@ static int send(struct cli *c, struct url *u, const struct buf *body,
 
 /* ---- add ---- */
 
-int command_user_add(struct cli *c, int argc, char **argv)
+int command_user_add(struct cli *c, const struct args *a)
 {
-	const char *role = "viewer", *password = NULL, *reason = NULL;
-	bool given = false;
-	const struct option options[] = {
-		{ "role", 0, &role, NULL },
-		{ "password", 'p', NULL, &given },
-		{ "reason", 'r', &reason, NULL },
-	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_min = 1,
-			  .words_max = 1 };
+	const char *password = NULL, *reason = args_text(a, "reason");
 	struct buf body;
 	struct json j;
 	struct url u;
-	int rc;
 
-	if (!args_begin(c, "user add", &a, &rc))
-		return rc;
-	if (given) {
+	if (args_flag(a, "password")) {
 		password = read_new_password(c, "password: ");
 		if (!password)
 			return EXIT_USAGE;
@@ -127,8 +108,8 @@ int command_user_add(struct cli *c, int argc, char **argv)
 	buf_init(&body, &c->arena.as_mem);
 	json_init(&j, &body);
 	json_object(&j, NULL);
-	json_text(&j, "name", bytes_of(a.words[0]));
-	json_text(&j, "role", bytes_of(role));
+	json_text(&j, "name", bytes_of(a->words[0]));
+	json_text(&j, "role", bytes_of(args_text_or(a, "role", "viewer")));
 	if (password)
 		json_text(&j, "password", bytes_of(password));
 	if (reason)
@@ -175,57 +156,32 @@ static void put_change(struct buf *body, const struct change *o)
 	json_end(&j);
 }
 
-int command_user_set(struct cli *c, int argc, char **argv)
+int command_user_set(struct cli *c, const struct args *a)
 {
-	struct change o = { .role = NULL };
-	const struct option options[] = {
-		{ "role", 0, &o.role, NULL },
-		{ "disable", 0, NULL, &o.disable },
-		{ "enable", 0, NULL, &o.enable },
-		{ "reset-password", 0, NULL, &o.reset },
-		{ "reason", 'r', &o.reason, NULL },
-	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_min = 1,
-			  .words_max = 1 };
+	const struct change o = { .role = args_text(a, "role"),
+				  .reason = args_text(a, "reason"),
+				  .disable = args_flag(a, "disable"),
+				  .enable = args_flag(a, "enable"),
+				  .reset = args_flag(a, "reset-password") };
 	struct buf body;
 	struct url u;
 	int rc;
 
-	if (!args_begin(c, "user set", &a, &rc))
-		return rc;
 	rc = check(&o);
 	if (rc != EXIT_OK)
 		return rc;
 	buf_init(&body, &c->arena.as_mem);
 	put_change(&body, &o);
-	users_url(&u, c, a.words[0]);
+	users_url(&u, c, a->words[0]);
 	return send(c, &u, &body, "updated");
 }
 
-int command_user_remove(struct cli *c, int argc, char **argv)
+int command_user_remove(struct cli *c, const struct args *a)
 {
-	bool yes =
-		false; /* it never asks, but scripts pass this to any destructive command */
-	const char *reason = NULL;
-	const struct option options[] = { { "yes", 'y', NULL, &yes },
-					  { "reason", 'r', &reason, NULL } };
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_min = 1,
-			  .words_max = 1 };
 	struct url u;
-	int rc;
 
-	if (!args_begin(c, "user remove", &a, &rc))
-		return rc;
-	users_url(&u, c, a.words[0]);
-	url_param(&u, "reason", reason);
+	users_url(&u, c, a->words[0]);
+	url_param(&u, "reason", args_text(a, "reason"));
 	u.drop = true;
 	return send(c, &u, NULL, "removed and logged out");
 }

@@ -2,7 +2,6 @@
 
 #include "tc/cli/command/find/pages.h"
 #include "tc/cli/filter.h"
-#include "tc/cli/options.h"
 #include "tc/cli/parse.h"
 #include "tc/cli/say.h"
 
@@ -153,88 +152,60 @@ static int finish_export(struct cli *c, struct export_run *x, int rc)
 	return EXIT_FAILED;
 }
 
-static int run_export(struct cli *c, struct export_run *x, struct url *u,
-		      const char *since, const char *until)
+static int run_export(struct cli *c, const struct args *args, struct url *u)
 {
-	const char *dot = x->path ? strrchr(x->path, '.') : NULL;
+	struct export_run x = { .format = args_text(args, "format"),
+				.path = args_text(args, "out") };
+	const char *dot = x.path ? strrchr(x.path, '.') : NULL;
 	struct answer a;
 	int rc;
 
-	x->as_json =
-		x->format ? strcasecmp(x->format, "json") == 0
-			  : c->json || (dot && strcasecmp(dot, ".json") == 0);
-	url_param(u, "format", x->as_json ? "json" : x->format);
-	rc = open_export_file(c, x);
+	x.as_json = x.format
+			    ? strcasecmp(x.format, "json") == 0
+			    : c->json || (dot && strcasecmp(dot, ".json") == 0);
+	url_param(u, "format", x.as_json ? "json" : x.format);
+	rc = open_export_file(c, &x);
 	if (rc != EXIT_OK)
 		return rc;
 	u->plain = true;
 	u->sink = write_export_part;
-	u->sink_ctx = x;
+	u->sink_ctx = &x;
 	rc = ask(c, u, NULL, &a);
 	answer_free(&a);
-	rc = finish_export(c, x, rc);
+	rc = finish_export(c, &x, rc);
 	if (rc == EXIT_OK &&
-	    behind_last(x, x->as_json ? "\"count\":0,\"complete\""
+	    behind_last(&x, x.as_json ? "\"count\":0,\"complete\""
 				      : "end_of_export\r\n,"))
-		filter_report_range(c, since, until, true);
+		filter_report_range(c, args_text(args, "since"),
+				    args_text(args, "until"), true);
 	return rc;
 }
 
-int command_export_transactions(struct cli *c, int argc, char **argv)
+int command_export_transactions(struct cli *c, const struct args *a)
 {
-	struct export_run x = { .format = NULL };
-	bool active = false, finished = false;
-	struct filter filter;
-	const struct option options[] = {
-		FILTER_OPTIONS(&filter),
-		{ "active", 0, NULL, &active },
-		{ "finished", 0, NULL, &finished },
-		{ "format", 0, &x.format, NULL },
-		{ "out", 'o', &x.path, NULL },
-	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options) };
+	const bool active = args_flag(a, "active");
+	const struct filter filter = filter_of(a);
 	struct url u;
 	int rc;
 
-	filter_init(&filter);
-	if (!args_begin(c, "export transactions", &a, &rc))
-		return rc;
 	if (filter.limit) {
 		complain(
 			"an export has no --limit; narrow it with --since and --until");
 		return EXIT_USAGE;
 	}
 	url_init(&u, c, "/api/v1/export/transactions");
-	if (active != finished)
+	if (active != args_flag(a, "finished"))
 		url_param(&u, "state", active ? "unfinished" : "finished");
 	rc = filter_put(&u, &filter);
-	return rc == EXIT_OK ? run_export(c, &x, &u, filter.since, filter.until)
-			     : rc;
+	return rc == EXIT_OK ? run_export(c, a, &u) : rc;
 }
 
-int command_export_audit(struct cli *c, int argc, char **argv)
+int command_export_audit(struct cli *c, const struct args *a)
 {
-	struct export_run x = { .format = NULL };
-	struct audit_options filter = { .actor = NULL };
-	const struct option options[] = {
-		AUDIT_OPTIONS(&filter),
-		{ "format", 0, &x.format, NULL },
-		{ "out", 'o', &x.path, NULL },
-	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options) };
 	struct url u;
 	int rc;
 
-	if (!args_begin(c, "export audit", &a, &rc))
-		return rc;
 	url_init(&u, c, "/api/v1/export/audit");
-	rc = filter_put_audit(&u, &filter);
-	return rc == EXIT_OK ? run_export(c, &x, &u, filter.since, filter.until)
-			     : rc;
+	rc = filter_put_audit(&u, a);
+	return rc == EXIT_OK ? run_export(c, a, &u) : rc;
 }

@@ -1,7 +1,6 @@
 #include "tc/cli/commands.h"
 
 #include "tc/cli/command/find/pages.h"
-#include "tc/cli/options.h"
 #include "tc/cli/table.h"
 #include "tc/cli/terms.h"
 
@@ -115,34 +114,23 @@ static int ask_for_locks(struct cli *c, const char *key, struct answer *out)
 	return pages_ask(c, &u, &list, out);
 }
 
-int command_find(struct cli *c, int argc, char **argv)
+int command_find(struct cli *c, const struct args *a)
 {
-	struct paged_list list = { .member = "transactions",
-				   .cursor = "after" };
-	bool quiet = false;
-	const struct option options[] = {
-		{ "after", 0, &list.from, NULL },
-		{ "limit", 'n', &list.limit, NULL },
-		{ "quiet", 'q', NULL, &quiet },
-	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_min = 1,
-			  .words_max = 1 };
+	const struct paged_list list = { .member = "transactions",
+					 .cursor = "after",
+					 .from = args_text(a, "after"),
+					 .limit = args_text(a, "limit") };
+	const bool quiet = args_flag(a, "quiet");
 	struct answer answer, held = { 0 };
 	struct url u;
 	int rc;
 
-	if (!args_begin(c, "find", &a, &rc))
-		return rc;
 	url_init(&u, c, "/api/v1/search");
-	url_param(&u, "q", a.words[0]);
+	url_param(&u, "q", a->words[0]);
 	rc = pages_ask(c, &u, &list, &answer);
 	/* A script may act on every xid, so it gets none that only holds a similar key. */
 	if (rc == EXIT_OK && !quiet && !c->json && !list.from)
-		rc = ask_for_locks(c, a.words[0], &held);
+		rc = ask_for_locks(c, a->words[0], &held);
 	if (rc == EXIT_OK)
 		rc = print_search(c, &list, answer.json, held.json, quiet);
 	answer_free(&held);

@@ -3,7 +3,6 @@
 #include "base/bytes.h"
 #include "tc/cli/client.h"
 #include "tc/cli/commands.h"
-#include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/table.h"
 
@@ -176,14 +175,10 @@ static void print_agents(struct cli *c, const cJSON *answer)
 	print_gone(c, json_member(answer, "gone"));
 }
 
-int command_agent_list(struct cli *c, int argc, char **argv)
+int command_agent_list(struct cli *c, const struct args *)
 {
-	struct args a = { .argc = argc, .argv = argv };
 	struct url u;
-	int rc;
 
-	if (!args_begin(c, "agent list", &a, &rc))
-		return rc;
 	url_init(&u, c, "/api/v1/agents");
 	return show_answer(c, &u, print_agents);
 }
@@ -295,11 +290,8 @@ static size_t show_meant(struct cli *c, const cJSON *agents, const char *who)
 	return n;
 }
 
-int command_agent_show(struct cli *c, int argc, char **argv)
+int command_agent_show(struct cli *c, const struct args *a)
 {
-	struct args a = {
-		.argc = argc, .argv = argv, .words_min = 1, .words_max = 1
-	};
 	struct answer answer;
 	struct bytes name;
 	const char *who;
@@ -307,11 +299,9 @@ int command_agent_show(struct cli *c, int argc, char **argv)
 	struct url u;
 	int rc;
 
-	if (!args_begin(c, "agent show", &a, &rc))
-		return rc;
 	url_init(&u, c, "/api/v1/agents");
 	rc = ask(c, &u, NULL, &answer);
-	name = bytes_of(a.words[0] + strspn(a.words[0], " \t"));
+	name = bytes_of(a->words[0] + strspn(a->words[0], " \t"));
 	while (name.len > 0 && strchr(" \t", name.data[name.len - 1]))
 		name.len--;
 	who = arena_text(&c->arena, name);
@@ -328,6 +318,6 @@ int command_agent_show(struct cli *c, int argc, char **argv)
 	complain(
 		"no connected agent or HTTP participant matches %s; see treaty agent "
 		"list",
-		a.words[0]);
+		a->words[0]);
 	return EXIT_NOT_FOUND;
 }

@@ -2,7 +2,6 @@
 
 #include "tc/cli/command/find/pages.h"
 #include "tc/cli/filter.h"
-#include "tc/cli/options.h"
 #include "tc/cli/order.h"
 #include "tc/cli/say.h"
 #include "tc/cli/table.h"
@@ -139,29 +138,18 @@ static void print_audit_page(struct cli *c, const struct paged_list *list,
 	pages_print_end(c, list, answer);
 }
 
-int command_audit(struct cli *c, int argc, char **argv)
+int command_audit(struct cli *c, const struct args *a)
 {
-	struct paged_list list = { .member = "audit", .cursor = "before" };
-	struct audit_options filter = { .actor = NULL };
-	bool changes = false;
-	const struct option options[] = {
-		AUDIT_OPTIONS(&filter),
-		{ "before", 0, &list.from, NULL },
-		{ "limit", 'n', &list.limit, NULL },
-		{ "changes", 0, NULL, &changes },
-	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options) };
+	const struct paged_list list = { .member = "audit",
+					 .cursor = "before",
+					 .from = args_text(a, "before"),
+					 .limit = args_text(a, "limit") };
 	struct answer answer;
 	struct url u;
 	int rc;
 
-	if (!args_begin(c, "audit", &a, &rc))
-		return rc;
 	url_init(&u, c, "/api/v1/audit");
-	rc = filter_put_audit(&u, &filter);
+	rc = filter_put_audit(&u, a);
 	if (rc != EXIT_OK)
 		return rc;
 	if (c->json) {
@@ -173,10 +161,12 @@ int command_audit(struct cli *c, int argc, char **argv)
 	if (rc == EXIT_OK && c->json)
 		answer_pass(c, &answer);
 	else if (rc == EXIT_OK)
-		print_audit_page(c, &list, answer.json, changes);
+		print_audit_page(c, &list, answer.json,
+				 args_flag(a, "changes"));
 	if (rc == EXIT_OK &&
 	    cJSON_GetArraySize(json_member(answer.json, "audit")) == 0)
-		filter_report_range(c, filter.since, filter.until, c->json);
+		filter_report_range(c, args_text(a, "since"),
+				    args_text(a, "until"), c->json);
 	answer_free(&answer);
 	return rc;
 }

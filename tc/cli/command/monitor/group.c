@@ -4,7 +4,6 @@
 #include "base/json.h"
 
 #include "tc/cli/client.h"
-#include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/table.h"
 
@@ -78,27 +77,12 @@ static void print_group(struct cli *c, const cJSON *group)
 	buf_put_char(&c->out, '\n');
 }
 
-static int list(struct cli *c, const char *command, int argc, char **argv)
+int command_group_list(struct cli *c, const struct args *)
 {
-	struct args a = { .argc = argc, .argv = argv, .words_max = 0 };
 	struct url u;
-	int rc;
 
-	if (!args_begin(c, command, &a, &rc))
-		return rc;
 	url_init(&u, c, "/api/v1/group");
 	return show_answer(c, &u, print_group);
-}
-
-int command_group_list(struct cli *c, int argc, char **argv)
-{
-	return list(c, "group list", argc, argv);
-}
-
-/* The same, in short. */
-int command_group(struct cli *c, int argc, char **argv)
-{
-	return list(c, "group", argc, argv);
 }
 
 /* ---- move ---- */
@@ -166,11 +150,8 @@ static int await_lead(struct cli *c, const char *node, const char *http)
 	return EXIT_OK;
 }
 
-int command_group_move(struct cli *c, int argc, char **argv)
+int command_group_move(struct cli *c, const struct args *a)
 {
-	struct args a = {
-		.argc = argc, .argv = argv, .words_min = 1, .words_max = 1
-	};
 	struct answer answer;
 	const char *http;
 	struct buf body;
@@ -178,18 +159,16 @@ int command_group_move(struct cli *c, int argc, char **argv)
 	struct url u;
 	int rc;
 
-	if (!args_begin(c, "group move", &a, &rc))
-		return rc;
-	rc = find_node(c, a.words[0], &http);
+	rc = find_node(c, a->words[0], &http);
 	if (rc != EXIT_OK)
 		return rc;
 	url_init(&u, c, "/api/v1/group/move");
 	buf_init(&body, &c->arena.as_mem);
 	json_init(&j, &body);
 	json_object(&j, NULL);
-	json_text(&j, "node", bytes_of(a.words[0]));
+	json_text(&j, "node", bytes_of(a->words[0]));
 	json_end(&j);
 	rc = ask(c, &u, &body, &answer);
 	answer_free(&answer);
-	return rc == EXIT_OK ? await_lead(c, a.words[0], http) : rc;
+	return rc == EXIT_OK ? await_lead(c, a->words[0], http) : rc;
 }

@@ -3,7 +3,6 @@
 #include "base/command.h"
 #include "base/wire/orphan.h"
 #include "tc/cli/commands.h"
-#include "tc/cli/options.h"
 #include "tc/cli/say.h"
 
 /*
@@ -121,14 +120,10 @@ static void print_all_incidents(struct cli *c, const cJSON *answer)
 	print_some_incidents(c, answer, SIZE_MAX, SIZE_MAX);
 }
 
-int command_incidents(struct cli *c, int argc, char **argv)
+int command_incidents(struct cli *c, const struct args *)
 {
-	struct args a = { .argc = argc, .argv = argv };
 	struct url u;
-	int rc;
 
-	if (!args_begin(c, "incidents", &a, &rc))
-		return rc;
 	url_init(&u, c, "/api/v1/incidents");
 	return show_answer(c, &u, print_all_incidents);
 }
@@ -288,21 +283,12 @@ static void print_blockers(struct cli *c, const cJSON *answer)
 			   (unsigned long long)n, (unsigned long long)total);
 }
 
-int command_lock_blockers(struct cli *c, int argc, char **argv)
+int command_lock_blockers(struct cli *c, const struct args *a)
 {
-	const char *limit = NULL;
-	const struct option options[] = { { "limit", 'n', &limit, NULL } };
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options) };
 	struct url u;
-	int rc;
 
-	if (!args_begin(c, "lock blockers", &a, &rc))
-		return rc;
 	url_init(&u, c, "/api/v1/blockers");
-	url_param(&u, "limit", limit);
+	url_param(&u, "limit", args_text(a, "limit"));
 	return show_answer(c, &u, print_blockers);
 }
 

@@ -4,8 +4,6 @@
 #include "tc/cli/command/monitor/agent.h"
 #include "tc/cli/command/monitor/incident.h"
 #include "tc/cli/command/monitor/latency.h"
-#include "tc/cli/help.h"
-#include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/table.h"
 #include "tc/cli/token.h"
@@ -261,19 +259,12 @@ static int print_unfinished(struct cli *c)
 	return rc;
 }
 
-int command_status(struct cli *c, int argc, char **argv)
+int command_status(struct cli *c, const struct args *)
 {
-	struct args args = { .argc = argc, .argv = argv };
-	int rc = args_parse(c, "status", &args);
+	int rc;
 	struct answer a;
 	struct url u;
 
-	if (rc != EXIT_OK)
-		return rc;
-	if (c->help) {
-		print_help(c, "status");
-		return EXIT_OK;
-	}
 	url_init(&u, c, "/api/v1/stats");
 	rc = ask(c, &u, NULL, &a);
 	if (rc == EXIT_OK && c->json)
@@ -288,19 +279,12 @@ int command_status(struct cli *c, int argc, char **argv)
 	return rc == EXIT_OK && !c->json ? print_agent_trouble(c) : rc;
 }
 
-int command_ping(struct cli *c, int argc, char **argv)
+int command_ping(struct cli *c, const struct args *)
 {
-	struct args args = { .argc = argc, .argv = argv, .anonymous = true };
-	int rc = args_parse(c, "ping", &args);
+	int rc;
 	struct answer a;
 	struct url u;
 
-	if (rc != EXIT_OK)
-		return rc;
-	if (c->help) {
-		print_help(c, "ping");
-		return EXIT_OK;
-	}
 	select_node(c);
 	url_init(&u, c, "/readyz");
 	rc = ask(c, &u, NULL, &a);

@@ -5,7 +5,6 @@
 #include "tc/cli/command/monitor/top_data.h"
 #include "tc/cli/command/operator/show.h"
 #include "tc/cli/filter.h"
-#include "tc/cli/options.h"
 #include "tc/cli/order.h"
 #include "tc/cli/progress.h"
 #include "tc/cli/say.h"
@@ -573,25 +572,14 @@ static int top(struct top_view *v, bool once)
 	return rc;
 }
 
-int command_top(struct cli *c, int argc, char **argv)
+int command_top(struct cli *c, const struct args *a)
 {
-	struct top_view v = { .cli = c, .every_ms = EVERY_MS };
-	const char *interval = NULL;
-	bool once = false;
-	const struct option options[] = {
-		{ "once", 0, NULL, &once },
-		{ "interval", 0, &interval, NULL },
-		{ "hung", 0, NULL, &v.filter.hung },
-		{ "text", 0, &v.filter.text, NULL },
-	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options) };
-	int rc;
+	struct top_view v = { .cli = c,
+			      .filter.hung = args_flag(a, "hung"),
+			      .filter.text = args_text(a, "text"),
+			      .every_ms = EVERY_MS };
+	const char *interval = args_text(a, "interval");
 
-	if (!args_begin(c, "top", &a, &rc))
-		return rc;
 	if (interval &&
 	    (!parse_span(interval, &v.every_ms) || v.every_ms < 100)) {
 		complain("\"%s\" is not a duration of at least 100ms; for "
@@ -599,5 +587,5 @@ int command_top(struct cli *c, int argc, char **argv)
 			 interval);
 		return EXIT_USAGE;
 	}
-	return top(&v, once);
+	return top(&v, args_flag(a, "once"));
 }

@@ -3,7 +3,6 @@
 #include "base/status.h"
 #include "tc/cli/client.h"
 #include "tc/cli/filter.h"
-#include "tc/cli/options.h"
 #include "tc/cli/progress.h"
 #include "tc/cli/say.h"
 #include "tc/cli/terms.h"
@@ -328,25 +327,14 @@ static int watch(struct watch *w)
 	return rc;
 }
 
-int command_watch(struct cli *c, int argc, char **argv)
+int command_watch(struct cli *c, const struct args *a)
 {
-	struct watch w = { .cli = c };
-	const char *timeout = NULL;
+	struct watch w = { .cli = c,
+			   .filter = filter_of(a),
+			   .keep = args_flag(a, "keep") };
+	const char *timeout = args_text(a, "timeout");
 	uint64_t ms = 0;
-	const struct option options[] = {
-		FILTER_OPTIONS(&w.filter),
-		{ "timeout", 0, &timeout, NULL },
-		{ "keep", 0, NULL, &w.keep },
-	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_max = 1 };
-	int rc;
 
-	if (!args_begin(c, "tx watch", &a, &rc))
-		return rc;
 	if (timeout && !parse_span(timeout, &ms)) {
 		complain("\"%s\" is not a duration; for example: 500ms, 30s, "
 			 "5m, 2h, 1d",
@@ -354,7 +342,7 @@ int command_watch(struct cli *c, int argc, char **argv)
 		return EXIT_USAGE;
 	}
 	w.end_ms = timeout ? clock_ms() + ms + 1 : 0;
-	w.xid = a.n_words ? a.words[0] : NULL;
+	w.xid = a->n_words ? a->words[0] : NULL;
 	if (!w.xid)
 		w.known = arena_array(&c->arena, LIST_MAX, sizeof *w.known);
 	if (!w.xid && !w.known)

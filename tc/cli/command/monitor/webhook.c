@@ -1,8 +1,6 @@
 #include "tc/cli/commands.h"
 
 #include "tc/cli/client.h"
-#include "tc/cli/help.h"
-#include "tc/cli/options.h"
 #include "tc/cli/say.h"
 
 /*
@@ -34,20 +32,13 @@ static void say(struct cli *c, const cJSON *test)
 	}
 }
 
-int command_webhook_test(struct cli *c, int argc, char **argv)
+int command_webhook_test(struct cli *c, const struct args *)
 {
-	struct args a = { .argc = argc, .argv = argv, .words_max = 0 };
-	int rc = args_parse(c, "webhook test", &a);
+	int rc;
 	struct answer answer;
 	struct buf body;
 	struct url u;
 
-	if (rc != EXIT_OK)
-		return rc;
-	if (c->help) {
-		print_help(c, "webhook test");
-		return EXIT_OK;
-	}
 	url_init(&u, c, "/api/v1/webhook/test");
 	buf_init(&body, &mem_heap);
 	buf_put_text(&body, "{}");

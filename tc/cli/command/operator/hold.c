@@ -1,6 +1,5 @@
 #include "tc/cli/commands.h"
 
-#include "tc/cli/options.h"
 #include "tc/cli/order.h"
 #include "tc/cli/say.h"
 
@@ -25,17 +24,13 @@ static void print_hold(struct cli *c, const cJSON *hold)
 		   (unsigned long long)json_count(hold, "in_doubt"));
 }
 
-static int show(struct cli *c, const char *command, int argc, char **argv)
+int command_hold_show(struct cli *c, const struct args *)
 {
-	char in_doubt[] = "--in-doubt", *filter[] = { in_doubt };
-	struct args args = { .argc = argc, .argv = argv };
 	struct answer a;
 	struct url u;
 	bool list;
 	int rc;
 
-	if (!args_begin(c, command, &args, &rc))
-		return rc;
 	url_init(&u, c, "/api/v1/hold");
 	rc = ask(c, &u, NULL, &a);
 	if (rc == EXIT_OK && c->json)
@@ -49,17 +44,7 @@ static int show(struct cli *c, const char *command, int argc, char **argv)
 	if (!list)
 		return rc;
 	buf_put_char(&c->out, '\n');
-	return command_list(c, ARRAY_LEN(filter), filter);
-}
-
-int command_hold_show(struct cli *c, int argc, char **argv)
-{
-	return show(c, "hold show", argc, argv);
-}
-
-int command_hold(struct cli *c, int argc, char **argv)
-{
-	return show(c, "hold", argc, argv);
+	return list_in_doubt(c);
 }
 
 /* Prints what a release would do. *held: there is a hold to release. */
@@ -81,23 +66,14 @@ static int preview(struct order *o, bool *held)
 	return rc;
 }
 
-int command_hold_release(struct cli *c, int argc, char **argv)
+int command_hold_release(struct cli *c, const struct args *args)
 {
 	struct order o;
-	const struct option options[] = { { "reason", 'r', &o.reason, NULL },
-					  { "dry-run", 0, NULL, &o.dry_run },
-					  { "yes", 'y', NULL, &o.yes } };
-	struct args args = { .argc = argc,
-			     .argv = argv,
-			     .options = options,
-			     .n_options = ARRAY_LEN(options) };
 	struct answer a;
 	bool held;
 	int rc;
 
-	order_init(&o, c, "hold release", CARE_SURE);
-	if (!args_begin(c, o.command, &args, &rc))
-		return rc;
+	order_begin(&o, c, args, CARE_SURE);
 	order_path(&o, "hold");
 	order_path(&o, "release");
 	rc = preview(&o, &held);

@@ -4,7 +4,6 @@
 #include "base/json.h"
 #include "tc/cli/commands.h"
 #include "tc/cli/interrupt.h"
-#include "tc/cli/options.h"
 #include "tc/cli/progress.h"
 #include "tc/cli/table.h"
 #include "tc/cli/terms.h"
@@ -612,14 +611,10 @@ static void print_jobs(struct cli *c, const cJSON *answer)
 	table_print(&t);
 }
 
-int command_job_list(struct cli *c, int argc, char **argv)
+int command_job_list(struct cli *c, const struct args *)
 {
-	struct args args = { .argc = argc, .argv = argv };
 	struct url u;
-	int rc;
 
-	if (!args_begin(c, "job list", &args, &rc))
-		return rc;
 	url_init(&u, c, "/api/v1/jobs");
 	return show_answer(c, &u, print_jobs);
 }
@@ -660,26 +655,11 @@ static void print_job(struct cli_job *job)
 	print_counts(c, state);
 }
 
-/* Parses the arguments of a command that takes a job's id. False: *rc is the exit status. */
-static bool begin_job_command(struct cli_job *job, const char *command,
-			      struct args args, int *rc)
+int command_job_show(struct cli *c, const struct args *args)
 {
-	args.words_min = args.words_max = 1;
-	if (!args_begin(job->cli, command, &args, rc))
-		return false;
-	job->id = args.words[0];
-	return true;
-}
-
-int command_job_show(struct cli *c, int argc, char **argv)
-{
-	struct cli_job job = { .cli = c };
+	struct cli_job job = { .cli = c, .id = args->words[0] };
 	int rc;
 
-	if (!begin_job_command(&job, "job show",
-			       (struct args){ .argc = argc, .argv = argv },
-			       &rc))
-		return rc;
 	rc = request_job(&job, NULL, NULL, false);
 	if (rc == EXIT_OK)
 		print_job(&job);
@@ -687,15 +667,11 @@ int command_job_show(struct cli *c, int argc, char **argv)
 	return rc;
 }
 
-int command_job_watch(struct cli *c, int argc, char **argv)
+int command_job_watch(struct cli *c, const struct args *args)
 {
-	struct cli_job job = { .cli = c };
+	struct cli_job job = { .cli = c, .id = args->words[0] };
 	int rc;
 
-	if (!begin_job_command(&job, "job watch",
-			       (struct args){ .argc = argc, .argv = argv },
-			       &rc))
-		return rc;
 	rc = request_job(&job, NULL, NULL, false);
 	if (rc == EXIT_OK && follow_job(&job, "job") != EXIT_OK)
 		rc = EXIT_FAILED;
@@ -707,21 +683,12 @@ int command_job_watch(struct cli *c, int argc, char **argv)
 	return rc;
 }
 
-int command_job_cancel(struct cli *c, int argc, char **argv)
+int command_job_cancel(struct cli *c, const struct args *args)
 {
-	const char *reason = NULL;
-	const struct option options[] = { { "reason", 'r', &reason, NULL } };
-	struct cli_job job = { .cli = c };
+	struct cli_job job = { .cli = c, .id = args->words[0] };
 	int rc;
 
-	if (!begin_job_command(&job, "job cancel",
-			       (struct args){ .argc = argc,
-					      .argv = argv,
-					      .options = options,
-					      .n_options = ARRAY_LEN(options) },
-			       &rc))
-		return rc;
-	rc = request_job(&job, "cancel", reason, false);
+	rc = request_job(&job, "cancel", args_text(args, "reason"), false);
 	if (rc == EXIT_OK)
 		print_job(&job);
 	if (rc == EXIT_OK && json_is_null(job.state.json, "cancelled_by")) {
@@ -732,29 +699,19 @@ int command_job_cancel(struct cli *c, int argc, char **argv)
 	return rc;
 }
 
-int command_job_results(struct cli *c, int argc, char **argv)
+int command_job_results(struct cli *c, const struct args *args)
 {
-	const char *outcome = NULL, *after = NULL, *limit = NULL;
-	bool all = false;
-	const struct option options[] = { { "outcome", 0, &outcome, NULL },
-					  { "after", 0, &after, NULL },
-					  { "limit", 'n', &limit, NULL },
-					  { "all", 0, NULL, &all } };
-	struct cli_job job = { .cli = c };
+	const char *after = args_text(args, "after");
+	const char *limit = args_text(args, "limit");
+	const bool all = args_flag(args, "all");
+	struct cli_job job = { .cli = c, .id = args->words[0] };
 	int rc;
 
-	if (!begin_job_command(&job, "job results",
-			       (struct args){ .argc = argc,
-					      .argv = argv,
-					      .options = options,
-					      .n_options = ARRAY_LEN(options) },
-			       &rc))
-		return rc;
 	rc = request_job(&job, NULL, NULL, false);
 	while (rc == EXIT_OK) {
 		struct answer a;
 
-		rc = request_results(&job, outcome, after,
+		rc = request_results(&job, args_text(args, "outcome"), after,
 				     all && !limit ? "1000" : limit, &a);
 		if (rc == EXIT_OK && c->json)
 			answer_pass(c, &a);

@@ -3,8 +3,6 @@
 #include "tc/cli/command/find/pages.h"
 #include "tc/cli/command/operator/show.h"
 #include "tc/cli/filter.h"
-#include "tc/cli/help.h"
-#include "tc/cli/options.h"
 #include "tc/cli/progress.h"
 #include "tc/cli/say.h"
 #include "tc/cli/table.h"
@@ -23,7 +21,6 @@
 
 /* What is listed, and in which columns. */
 struct listing {
-	const char *command;
 	const char *path;
 	const char *what;
 	const char *const *heads;
@@ -36,7 +33,7 @@ struct list {
 	const struct listing *of;
 	struct filter filter;
 	const char *after, *sort;
-	bool finished, quiet, all, count;
+	bool finished, quiet, all;
 	struct table table;
 	struct bytes next;     /* cursor of the page behind; in the arena */
 	bool next_hung;        /* that page is one of those that hang */
@@ -117,18 +114,15 @@ static void add_saga(struct table *t, const cJSON *tx)
 	table_cell(t, waits ? json_string(tx, "why") : error_of(tx));
 }
 
-static const struct listing transactions = {
-	"tx list", "/api/v1/transactions", "transactions",
-	tx_heads,  ARRAY_LEN(tx_heads),    add_tx
-};
-static const struct listing messages = {
-	"message list", "/api/v1/messages",       "messages",
-	message_heads,  ARRAY_LEN(message_heads), add_message
-};
-static const struct listing sagas = {
-	"saga list", "/api/v1/sagas",       "sagas",
-	saga_heads,  ARRAY_LEN(saga_heads), add_saga
-};
+static const struct listing transactions = { "/api/v1/transactions",
+					     "transactions", tx_heads,
+					     ARRAY_LEN(tx_heads), add_tx };
+static const struct listing messages = { "/api/v1/messages", "messages",
+					 message_heads,
+					 ARRAY_LEN(message_heads),
+					 add_message };
+static const struct listing sagas = { "/api/v1/sagas", "sagas", saga_heads,
+				      ARRAY_LEN(saga_heads), add_saga };
 
 /* ---- rows ---- */
 
@@ -351,44 +345,40 @@ static int print_count(struct list *l)
 	return rc;
 }
 
-static int list(struct cli *c, const struct listing *of, int argc, char **argv)
+static int list(struct cli *c, const struct listing *of, const struct args *a)
 {
-	struct list l = { .cli = c, .of = of };
-	const struct option options[] = {
-		FILTER_OPTIONS(&l.filter),
-		{ "after", 0, &l.after, NULL },
-		{ "sort", 0, &l.sort, NULL },
-		{ "all", 0, NULL, &l.all },
-		{ "count", 0, NULL, &l.count },
-		{ "finished", 0, NULL, &l.finished },
-		{ "quiet", 'q', NULL, &l.quiet },
-	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options) };
-	int rc = args_parse(c, of->command, &a);
+	struct list l = { .cli = c,
+			  .of = of,
+			  .filter = filter_of(a),
+			  .after = args_text(a, "after"),
+			  .sort = args_text(a, "sort"),
+			  .finished = args_flag(a, "finished"),
+			  .quiet = args_flag(a, "quiet"),
+			  .all = args_flag(a, "all") };
 
-	if (rc != EXIT_OK)
-		return rc;
-	if (c->help) {
-		print_help(c, of->command);
-		return EXIT_OK;
-	}
-	return l.count ? print_count(&l) : run(&l);
+	return args_flag(a, "count") ? print_count(&l) : run(&l);
 }
 
-int command_list(struct cli *c, int argc, char **argv)
+int list_in_doubt(struct cli *c)
 {
-	return list(c, &transactions, argc, argv);
+	struct list l = { .cli = c,
+			  .of = &transactions,
+			  .filter.in_doubt = true };
+
+	return run(&l);
 }
 
-int command_message_list(struct cli *c, int argc, char **argv)
+int command_list(struct cli *c, const struct args *a)
 {
-	return list(c, &messages, argc, argv);
+	return list(c, &transactions, a);
 }
 
-int command_saga_list(struct cli *c, int argc, char **argv)
+int command_message_list(struct cli *c, const struct args *a)
 {
-	return list(c, &sagas, argc, argv);
+	return list(c, &messages, a);
+}
+
+int command_saga_list(struct cli *c, const struct args *a)
+{
+	return list(c, &sagas, a);
 }

@@ -2,7 +2,6 @@
 
 #include "tc/cli/client.h"
 #include "tc/cli/command/monitor/incident.h"
-#include "tc/cli/options.h"
 #include "tc/cli/order.h"
 #include "tc/cli/say.h"
 #include "tc/cli/table.h"
@@ -47,32 +46,16 @@ static void print_locks(struct cli *c, const cJSON *answer)
 	(void)print_orphan_count(c, answer);
 }
 
-int command_lock_list(struct cli *c, int argc, char **argv)
+int command_lock_list(struct cli *c, const struct args *a)
 {
-	const char *resource = NULL, *key = NULL, *after = NULL, *limit = NULL;
-	bool waited = false;
-	const struct option options[] = {
-		{ "resource", 0, &resource, NULL },
-		{ "key", 0, &key, NULL },
-		{ "waited-for", 0, NULL, &waited },
-		{ "after", 0, &after, NULL },
-		{ "limit", 'n', &limit, NULL },
-	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options) };
 	struct url u;
-	int rc;
 
-	if (!args_begin(c, "lock list", &a, &rc))
-		return rc;
 	url_init(&u, c, "/api/v1/locks");
-	url_param(&u, "resource", resource);
-	url_param(&u, "key", key);
-	url_param(&u, "waited_for", waited ? "true" : NULL);
-	url_param(&u, "after", after);
-	url_param(&u, "limit", limit);
+	url_param(&u, "resource", args_text(a, "resource"));
+	url_param(&u, "key", args_text(a, "key"));
+	url_param(&u, "waited_for", args_flag(a, "waited-for") ? "true" : NULL);
+	url_param(&u, "after", args_text(a, "after"));
+	url_param(&u, "limit", args_text(a, "limit"));
 	return show_answer(c, &u, print_locks);
 }
 
@@ -191,38 +174,24 @@ static void print_waits(struct cli *c, const cJSON *answer)
 		buf_put_text(&c->out, "only the longest waits are shown\n");
 }
 
-int command_lock_waits(struct cli *c, int argc, char **argv)
+int command_lock_waits(struct cli *c, const struct args *)
 {
-	struct args a = { .argc = argc, .argv = argv };
 	struct url u;
-	int rc;
 
-	if (!args_begin(c, "lock waits", &a, &rc))
-		return rc;
 	url_init(&u, c, "/api/v1/waits");
 	return show_answer(c, &u, print_waits);
 }
 
-int command_lock_release(struct cli *c, int argc, char **argv)
+int command_lock_release(struct cli *c, const struct args *a)
 {
 	struct order o;
-	const struct option options[] = { ORDER_OPTIONS(&o) };
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ORDER_OPTIONS_N,
-			  .words_min = 3,
-			  .words_max = 3 };
-	int rc;
 
-	order_init(&o, c, "lock release", CARE_SURE);
-	if (!args_begin(c, "lock release", &a, &rc))
-		return rc;
+	order_begin(&o, c, a, CARE_SURE);
 	order_path(&o, "transactions");
-	order_path(&o, a.words[0]);
+	order_path(&o, a->words[0]);
 	order_path(&o, "branches");
-	order_path(&o, a.words[1]);
+	order_path(&o, a->words[1]);
 	order_path(&o, "release");
-	order_text(&o, "key", a.words[2]);
+	order_text(&o, "key", a->words[2]);
 	return order_run(&o);
 }

@@ -1,8 +1,6 @@
 #include "tc/cli/commands.h"
 
 #include "tc/cli/client.h"
-#include "tc/cli/help.h"
-#include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/send.h"
 #include "tc/cli/table.h"
@@ -10,15 +8,6 @@
 /*
  * treaty machine list, show, put, drop.
  */
-
-static int begin(struct cli *c, const char *command, struct args *a)
-{
-	int rc = args_parse(c, command, a);
-
-	if (rc == EXIT_OK && c->help)
-		print_help(c, command);
-	return rc;
-}
 
 static void print_machines(struct cli *c, const cJSON *machines)
 {
@@ -42,15 +31,12 @@ static void print_machines(struct cli *c, const cJSON *machines)
 	table_print(&t);
 }
 
-int command_machine_list(struct cli *c, int argc, char **argv)
+int command_machine_list(struct cli *c, const struct args *)
 {
-	struct args a = { .argc = argc, .argv = argv };
-	int rc = begin(c, "machine list", &a);
+	int rc;
 	struct answer answer;
 	struct url u;
 
-	if (rc != EXIT_OK || c->help)
-		return rc;
 	url_init(&u, c, "/api/v1/machines");
 	rc = ask(c, &u, NULL, &answer);
 	if (rc == EXIT_OK && c->json)
@@ -99,25 +85,15 @@ static void print_document(struct cli *c, const cJSON *document)
 	cJSON_free(text);
 }
 
-int command_machine_show(struct cli *c, int argc, char **argv)
+int command_machine_show(struct cli *c, const struct args *a)
 {
-	const char *version = NULL;
-	const struct option options[] = { { "version", 0, &version, NULL } };
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = 1,
-			  .words_min = 1,
-			  .words_max = 1 };
-	int rc = begin(c, "machine show", &a);
+	int rc;
 	struct answer answer;
 	struct url u;
 
-	if (rc != EXIT_OK || c->help)
-		return rc;
 	url_init(&u, c, "/api/v1/machines");
-	url_segment(&u, a.words[0]);
-	url_param(&u, "version", version);
+	url_segment(&u, a->words[0]);
+	url_param(&u, "version", args_text(a, "version"));
 	rc = ask(c, &u, NULL, &answer);
 	if (rc == EXIT_OK && c->json)
 		answer_pass(c, &answer);
@@ -135,20 +111,15 @@ static void say(struct cli *c, const cJSON *machine, const char *what)
 	buf_put_text(&c->out, what);
 }
 
-int command_machine_put(struct cli *c, int argc, char **argv)
+int command_machine_put(struct cli *c, const struct args *a)
 {
-	struct args a = {
-		.argc = argc, .argv = argv, .words_min = 1, .words_max = 1
-	};
-	int rc = begin(c, "machine put", &a);
+	int rc;
 	struct answer answer;
 	struct buf body;
 	struct url u;
 
-	if (rc != EXIT_OK || c->help)
-		return rc;
 	buf_init(&body, &c->arena.as_mem);
-	rc = read_object(a.words[0], &body);
+	rc = read_object(a->words[0], &body);
 	if (rc != EXIT_OK)
 		return rc;
 	url_init(&u, c, "/api/v1/machines");
@@ -164,28 +135,19 @@ int command_machine_put(struct cli *c, int argc, char **argv)
 	return rc;
 }
 
-int command_machine_drop(struct cli *c, int argc, char **argv)
+int command_machine_drop(struct cli *c, const struct args *a)
 {
-	const char *version = NULL;
-	const struct option options[] = { { "version", 0, &version, NULL } };
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = 1,
-			  .words_min = 1,
-			  .words_max = 1 };
-	int rc = begin(c, "machine drop", &a);
+	const char *version = args_text(a, "version");
+	int rc;
 	struct answer answer;
 	struct url u;
 
-	if (rc != EXIT_OK || c->help)
-		return rc;
 	if (!version) {
 		complain("--version V is required; see treaty machine list");
 		return EXIT_USAGE;
 	}
 	url_init(&u, c, "/api/v1/machines");
-	url_segment(&u, a.words[0]);
+	url_segment(&u, a->words[0]);
 	url_param(&u, "version", version);
 	u.drop = true;
 	rc = ask(c, &u, NULL, &answer);

@@ -2,8 +2,6 @@
 
 #include "base/json.h"
 #include "tc/cli/client.h"
-#include "tc/cli/help.h"
-#include "tc/cli/options.h"
 #include "tc/cli/order.h"
 #include "tc/cli/table.h"
 
@@ -39,30 +37,15 @@ static void print_letters(struct cli *c, const cJSON *answer)
 	print_next(c, answer, "after");
 }
 
-int command_message_dead(struct cli *c, int argc, char **argv)
+int command_message_dead(struct cli *c, const struct args *a)
 {
-	const char *after = NULL, *limit = NULL;
-	const struct option options[] = {
-		{ "after", 0, &after, NULL },
-		{ "limit", 'n', &limit, NULL },
-	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options) };
-	int rc = args_parse(c, "message dead", &a);
+	int rc;
 	struct answer answer;
 	struct url u;
 
-	if (rc != EXIT_OK)
-		return rc;
-	if (c->help) {
-		print_help(c, "message dead");
-		return EXIT_OK;
-	}
 	url_init(&u, c, "/api/v1/dead-letters");
-	url_param(&u, "after", after);
-	url_param(&u, "limit", limit);
+	url_param(&u, "after", args_text(a, "after"));
+	url_param(&u, "limit", args_text(a, "limit"));
 	rc = ask(c, &u, NULL, &answer);
 	if (rc == EXIT_OK && c->json)
 		answer_pass(c, &answer);
@@ -72,35 +55,22 @@ int command_message_dead(struct cli *c, int argc, char **argv)
 	return rc;
 }
 
-int command_message_cancel(struct cli *c, int argc, char **argv)
+int command_message_cancel(struct cli *c, const struct args *a)
 {
-	const char *reason = NULL;
-	bool remaining = false;
-	const struct option options[] = {
-		{ "reason", 0, &reason, NULL },
-		{ "remaining", 0, NULL, &remaining },
-	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_min = 1,
-			  .words_max = 1 };
+	const bool remaining = args_flag(a, "remaining");
 	struct answer answer;
 	struct buf body;
 	struct json j;
 	struct url u;
 	int rc;
 
-	if (!args_begin(c, "message cancel", &a, &rc))
-		return rc;
 	url_init(&u, c, "/api/v1/messages");
-	url_segment(&u, a.words[0]);
+	url_segment(&u, a->words[0]);
 	url_segment(&u, "cancel");
 	buf_init(&body, &c->arena.as_mem);
 	json_init(&j, &body);
 	json_object(&j, NULL);
-	json_text_or_null(&j, "why", bytes_of(reason));
+	json_text_or_null(&j, "why", bytes_of(args_text(a, "reason")));
 	if (remaining)
 		json_bool(&j, "remaining", true);
 	json_end(&j);
@@ -118,35 +88,24 @@ int command_message_cancel(struct cli *c, int argc, char **argv)
 }
 
 /* What is done about a dead letter. */
-static int settle(struct cli *c, const char *command, enum care care, int argc,
-		  char **argv)
+static int settle(struct cli *c, const struct args *a, enum care care)
 {
 	struct order o;
-	const struct option options[] = { ORDER_OPTIONS(&o) };
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ORDER_OPTIONS_N,
-			  .words_min = 2,
-			  .words_max = 2 };
-	int rc;
 
-	order_init(&o, c, command, care);
-	if (!args_begin(c, command, &a, &rc))
-		return rc;
+	order_begin(&o, c, a, care);
 	order_path(&o, "dead-letters");
-	order_path(&o, a.words[0]);
-	order_path(&o, a.words[1]);
+	order_path(&o, a->words[0]);
+	order_path(&o, a->words[1]);
 	order_path(&o, o.what);
 	return order_run(&o);
 }
 
-int command_message_replay(struct cli *c, int argc, char **argv)
+int command_message_replay(struct cli *c, const struct args *a)
 {
-	return settle(c, "message replay", CARE_NONE, argc, argv);
+	return settle(c, a, CARE_NONE);
 }
 
-int command_message_give_up(struct cli *c, int argc, char **argv)
+int command_message_give_up(struct cli *c, const struct args *a)
 {
-	return settle(c, "message give-up", CARE_SURE, argc, argv);
+	return settle(c, a, CARE_SURE);
 }

@@ -2,7 +2,6 @@
 
 #include "tc/cli/command/operator/job.h"
 #include "tc/cli/filter.h"
-#include "tc/cli/options.h"
 #include "tc/cli/order.h"
 #include "tc/cli/say.h"
 
@@ -10,17 +9,6 @@
  * treaty tx retry, stop, resume, commit, rollback, give-up, delete: of one
  * transaction, of one of its branches, or of all that match.
  */
-
-static const struct operation {
-	const char *command;
-	enum care care;
-	bool branches; /* may be about one */
-} operations[] = {
-	{ "tx retry", CARE_NONE, true },     { "tx stop", CARE_NONE, true },
-	{ "tx resume", CARE_NONE, true },    { "tx commit", CARE_SURE, false },
-	{ "tx rollback", CARE_SURE, false }, { "tx give-up", CARE_SURE, true },
-	{ "tx delete", CARE_SURE, false },
-};
 
 static int about_one(struct order *o, const char *xid, const char *branch)
 {
@@ -40,31 +28,16 @@ static int usage(const struct order *o, const char *what)
 	return EXIT_USAGE;
 }
 
-static int operate(struct cli *c, const struct operation *op, int argc,
-		   char **argv)
+static int operate(struct cli *c, const struct args *a, enum care care)
 {
-	const char *branch = NULL;
-	bool all = false;
-	struct filter filter;
+	const char *branch =
+		args_has(a, "branch") ? args_text(a, "branch") : NULL;
+	const bool all = args_flag(a, "all-matching");
+	const struct filter filter = filter_of(a);
 	struct order o;
-	const struct option options[] = {
-		ORDER_OPTIONS(&o),
-		{ "all-matching", 0, NULL, &all },
-		FILTER_OPTIONS(&filter),
-		{ "branch", 'b', &branch, NULL }, /* the last one */
-	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options) - !op->branches,
-			  .words_max = 1 };
-	int rc;
 
-	filter_init(&filter);
-	order_init(&o, c, op->command, op->care);
-	if (!args_begin(c, op->command, &a, &rc))
-		return rc;
-	if (all == (a.n_words == 1))
+	order_begin(&o, c, a, care);
+	if (all == (a->n_words == 1))
 		return usage(&o, "pass an XID, or --all-matching with filters");
 	if (all && (branch || o.revision))
 		return usage(&o, "--branch and --revision apply to a single "
@@ -72,40 +45,17 @@ static int operate(struct cli *c, const struct operation *op, int argc,
 	if (!all && filter_given(&filter))
 		return usage(&o, "filters require --all-matching");
 	return all ? job_run_all(&o, &filter)
-		   : about_one(&o, a.words[0], branch);
+		   : about_one(&o, a->words[0], branch);
 }
 
-int command_retry(struct cli *c, int argc, char **argv)
+/* retry, stop, resume */
+int command_steer(struct cli *c, const struct args *a)
 {
-	return operate(c, &operations[0], argc, argv);
+	return operate(c, a, CARE_NONE);
 }
 
-int command_stop(struct cli *c, int argc, char **argv)
+/* commit, rollback, give-up, delete */
+int command_decide(struct cli *c, const struct args *a)
 {
-	return operate(c, &operations[1], argc, argv);
-}
-
-int command_resume(struct cli *c, int argc, char **argv)
-{
-	return operate(c, &operations[2], argc, argv);
-}
-
-int command_commit(struct cli *c, int argc, char **argv)
-{
-	return operate(c, &operations[3], argc, argv);
-}
-
-int command_rollback(struct cli *c, int argc, char **argv)
-{
-	return operate(c, &operations[4], argc, argv);
-}
-
-int command_give_up(struct cli *c, int argc, char **argv)
-{
-	return operate(c, &operations[5], argc, argv);
-}
-
-int command_delete(struct cli *c, int argc, char **argv)
-{
-	return operate(c, &operations[6], argc, argv);
+	return operate(c, a, CARE_SURE);
 }

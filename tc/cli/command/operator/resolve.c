@@ -8,7 +8,6 @@
 #include "tc/cli/command/operator/difference.h"
 #include "tc/cli/command/operator/outcome.h"
 #include "tc/cli/command/operator/undo.h"
-#include "tc/cli/options.h"
 #include "tc/cli/order.h"
 #include "tc/cli/repair/repair.h"
 #include "tc/cli/repair/revert_columns.h"
@@ -810,39 +809,29 @@ static int resolve_in_database(struct resolve *o, const cJSON *tx,
 	return rc;
 }
 
-int command_resolve(struct cli *c, int argc, char **argv)
+int command_resolve(struct cli *c, const struct args *a)
 {
-	struct resolve o = { .cli = c, .wait_ms = 30000 };
-	bool all = false;
-	const struct option options[] = {
-		{ "give-back", 0, &o.columns, &o.back },
-		{ "use-undo", 0, NULL, &o.undo },
-		{ "keep-current", 0, NULL, &o.keep },
-		{ "values", 0, &o.file, NULL },
-		{ "seen", 0, &o.seen, NULL },
-		{ "wait", 0, &o.wait, NULL },
-		{ "all-matching", 0, NULL, &all },
-		{ "incident", 0, &o.incident, NULL },
-		UNDO_OPTIONS(&o.direct),
-		ORDER_OPTIONS(&o.order),
-	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .lists = "give-back",
-			  .words_max = 2 };
+	struct resolve o = { .cli = c,
+			     .back = args_flag(a, "give-back"),
+			     .columns = args_text(a, "give-back"),
+			     .undo = args_flag(a, "use-undo"),
+			     .keep = args_flag(a, "keep-current"),
+			     .file = args_text(a, "values"),
+			     .seen = args_text(a, "seen"),
+			     .incident = args_text(a, "incident"),
+			     .direct = undo_options_of(a),
+			     .wait = args_text(a, "wait"),
+			     .wait_ms = 30000 };
+	const bool all = args_flag(a, "all-matching");
 	const cJSON *branch = NULL;
 	struct answer answer;
 	int rc;
 
-	order_init(&o.order, c, "tx resolve", CARE_SURE);
-	if (!args_begin(c, "tx resolve", &a, &rc))
-		return rc;
-	if (all != (o.incident != NULL) || (all && a.n_words > 0))
+	order_begin(&o.order, c, a, CARE_SURE);
+	if (all != (o.incident != NULL) || (all && a->n_words > 0))
 		return bad_order(
 			"pass XID and BRANCH, or --all-matching --incident ID");
-	if (!all && a.n_words < 2)
+	if (!all && a->n_words < 2)
 		return bad_order("missing argument");
 	buf_init(&o.values, &c->arena.as_mem);
 	buf_init(&o.rows, &c->arena.as_mem);
@@ -851,8 +840,8 @@ int command_resolve(struct cli *c, int argc, char **argv)
 		return rc;
 	if (all)
 		return resolve_incident(&o);
-	o.xid = a.words[0];
-	o.branch = a.words[1];
+	o.xid = a->words[0];
+	o.branch = a->words[1];
 	rc = fetch_branch(&o, &answer, &branch);
 	if (rc == EXIT_OK)
 		rc = !branch || is_seata_at(branch)

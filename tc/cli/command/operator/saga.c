@@ -5,8 +5,6 @@
 #include "tc/cli/client.h"
 #include "tc/cli/command/given.h"
 #include "tc/cli/command/operator/show.h"
-#include "tc/cli/help.h"
-#include "tc/cli/options.h"
 #include "tc/cli/order.h"
 #include "tc/cli/say.h"
 #include "tc/cli/send.h"
@@ -250,19 +248,12 @@ static void print_saga(struct cli *c, const cJSON *tx)
 	advise(c, tx);
 }
 
-int command_saga_show(struct cli *c, int argc, char **argv)
+int command_saga_show(struct cli *c, const struct args *a)
 {
-	static const struct showing of = { "saga show", "/api/v1/sagas",
-					   print_saga, false };
-
-	return show_one(c, &of, argc, argv);
+	return show_one(c, a, "/api/v1/sagas", print_saga);
 }
 
 /* ---- start ---- */
-
-struct start {
-	const char *version, *key, *input, *definition, *deadline, *wait;
-};
 
 static int put_file(struct cli *c, struct json *j, const char *name,
 		    const char *file)
@@ -295,28 +286,30 @@ static int put_wait(struct json *j, const char *name, const char *span,
 	return EXIT_OK;
 }
 
-static int make_body(struct cli *c, const struct start *o, const char *machine,
-		     struct buf *body)
+static int make_body(struct cli *c, const struct args *a, struct buf *body)
 {
+	const char *version = args_text(a, "version");
+	const char *key = args_text(a, "key");
 	uint64_t deadline_ms, wait_ms = 0;
 	struct json j;
 	int rc;
 
 	json_init(&j, body);
 	json_object(&j, NULL);
-	if (machine)
-		json_text(&j, "machine", bytes_of(machine));
-	if (o->version)
-		json_text(&j, "version", bytes_of(o->version));
-	if (o->key)
-		json_text(&j, "business_key", bytes_of(o->key));
-	rc = put_file(c, &j, "input", o->input);
+	if (a->n_words == 1)
+		json_text(&j, "machine", bytes_of(a->words[0]));
+	if (version)
+		json_text(&j, "version", bytes_of(version));
+	if (key)
+		json_text(&j, "business_key", bytes_of(key));
+	rc = put_file(c, &j, "input", args_text(a, "input"));
 	if (rc == EXIT_OK)
-		rc = put_file(c, &j, "definition", o->definition);
+		rc = put_file(c, &j, "definition", args_text(a, "definition"));
 	if (rc == EXIT_OK)
-		rc = put_wait(&j, "deadline_ms", o->deadline, &deadline_ms);
+		rc = put_wait(&j, "deadline_ms", args_text(a, "deadline"),
+			      &deadline_ms);
 	if (rc == EXIT_OK)
-		rc = put_wait(&j, "wait_ms", o->wait, &wait_ms);
+		rc = put_wait(&j, "wait_ms", args_text(a, "wait"), &wait_ms);
 	c->timeout_ms = REPLY_MS + (long)wait_ms;
 	json_end(&j);
 	return rc;
@@ -344,90 +337,57 @@ static int start(struct cli *c, const struct buf *body)
 	return rc;
 }
 
-int command_saga_start(struct cli *c, int argc, char **argv)
+int command_saga_start(struct cli *c, const struct args *a)
 {
-	struct start o = { .version = NULL };
-	const struct option options[] = {
-		{ "version", 0, &o.version, NULL },
-		{ "key", 'k', &o.key, NULL },
-		{ "input", 'i', &o.input, NULL },
-		{ "definition", 0, &o.definition, NULL },
-		{ "deadline", 0, &o.deadline, NULL },
-		{ "wait", 'w', &o.wait, NULL },
-	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = ARRAY_LEN(options),
-			  .words_max = 1 };
-	int rc = args_parse(c, "saga start", &a);
+	int rc;
 	struct buf body;
 
-	if (rc != EXIT_OK)
-		return rc;
-	if (c->help) {
-		print_help(c, "saga start");
-		return EXIT_OK;
-	}
-	if ((a.n_words == 1) == (o.definition != NULL)) {
+	if ((a->n_words == 1) == (args_text(a, "definition") != NULL)) {
 		complain("pass either a MACHINE or --definition FILE; see "
 			 "treaty saga start --help");
 		return EXIT_USAGE;
 	}
 	buf_init(&body, &c->arena.as_mem);
-	rc = make_body(c, &o, a.n_words == 1 ? a.words[0] : NULL, &body);
+	rc = make_body(c, a, &body);
 	return rc == EXIT_OK ? start(c, &body) : rc;
 }
 
 /* ---- forward, compensate, skip ---- */
 
-static int move(struct cli *c, const char *command, enum care care, int argc,
-		char **argv)
+/* `member` names both the option and the member of the body that takes its JSON. */
+static int move(struct cli *c, const struct args *a, enum care care,
+		const char *member)
 {
-	bool skip = strcmp(command, "saga skip") == 0;
-	const char *task = NULL, *given = NULL;
+	const char *task = member ? args_text(a, "task") : NULL;
+	const char *given = member ? args_text(a, member) : NULL;
 	struct order o;
-	const struct option options[] = {
-		ORDER_OPTIONS(&o),
-		{ "task", 't', &task, NULL },
-		{ skip ? "result" : "input", 0, &given, NULL },
-	};
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .words_min = 1,
-			  .words_max = 1 };
 	int rc;
 
-	order_init(&o, c, command, care);
-	a.n_options =
-		ORDER_OPTIONS_N + (strcmp(o.what, "compensate") == 0 ? 0 : 2);
-	if (!args_begin(c, command, &a, &rc))
-		return rc;
-	if (!skip && (task != NULL) != (given != NULL)) {
-		complain("--task N and --input JSON must be used together");
-		return EXIT_USAGE;
-	}
+	order_begin(&o, c, a, care);
 	order_path(&o, "sagas");
-	order_path(&o, a.words[0]);
+	order_path(&o, a->words[0]);
 	order_path(&o, o.what);
 	if (!give_task(&o, task))
 		return EXIT_USAGE;
-	rc = give_json(&o, skip ? "result" : "input", given);
+	rc = give_json(&o, member, given);
 	return rc == EXIT_OK ? order_run(&o) : rc;
 }
 
-int command_saga_forward(struct cli *c, int argc, char **argv)
+int command_saga_forward(struct cli *c, const struct args *a)
 {
-	return move(c, "saga forward", CARE_NONE, argc, argv);
+	if (!args_text(a, "task") != !args_text(a, "input")) {
+		complain("--task N and --input JSON must be used together");
+		return EXIT_USAGE;
+	}
+	return move(c, a, CARE_NONE, "input");
 }
 
-int command_saga_compensate(struct cli *c, int argc, char **argv)
+int command_saga_compensate(struct cli *c, const struct args *a)
 {
-	return move(c, "saga compensate", CARE_SEEN, argc, argv);
+	return move(c, a, CARE_SEEN, NULL);
 }
 
-int command_saga_skip(struct cli *c, int argc, char **argv)
+int command_saga_skip(struct cli *c, const struct args *a)
 {
-	return move(c, "saga skip", CARE_SEEN, argc, argv);
+	return move(c, a, CARE_SEEN, "result");
 }

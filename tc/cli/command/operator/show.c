@@ -7,8 +7,6 @@
 #include "tc/cli/command/operator/difference.h"
 #include "tc/cli/command/operator/undo.h"
 #include "tc/cli/commands.h"
-#include "tc/cli/help.h"
-#include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/table.h"
 #include "tc/cli/terms.h"
@@ -893,53 +891,37 @@ static int show_undo(struct cli *c, const struct answer *answer,
 	return EXIT_OK;
 }
 
-int show_one(struct cli *c, const struct showing *of, int argc, char **argv)
+int show_one(struct cli *c, const struct args *a, const char *path,
+	     void (*print)(struct cli *c, const cJSON *tx))
 {
-	struct undo_options undo = { 0 };
-	const struct option options[] = { UNDO_OPTIONS(&undo) };
-	struct args a = { .argc = argc,
-			  .argv = argv,
-			  .options = options,
-			  .n_options = of->undo ? ARRAY_LEN(options) : 0,
-			  .words_min = 1,
-			  .words_max = 1 };
-	int rc = args_parse(c, of->command, &a);
+	const struct undo_options undo = args_has(a, "undo")
+						 ? undo_options_of(a)
+						 : (struct undo_options){};
+	int rc;
 	struct answer answer;
 	struct url u;
 
-	if (rc != EXIT_OK)
-		return rc;
-	if (c->help) {
-		print_help(c, of->command);
-		return EXIT_OK;
-	}
-	url_init(&u, c, of->path);
-	url_segment(&u, a.words[0]);
+	url_init(&u, c, path);
+	url_segment(&u, a->words[0]);
 	rc = ask(c, &u, NULL, &answer);
 	if (rc == EXIT_OK && undo.database)
 		rc = show_undo(c, &answer, &undo);
 	else if (rc == EXIT_OK && c->json)
 		answer_pass(c, &answer);
 	else if (rc == EXIT_OK)
-		of->print(c, answer.json);
+		print(c, answer.json);
 	if (rc == EXIT_OK && !c->json)
 		print_blocking_of(c, answer.json);
 	answer_free(&answer);
 	return rc;
 }
 
-int command_show(struct cli *c, int argc, char **argv)
+int command_show(struct cli *c, const struct args *a)
 {
-	static const struct showing of = { "tx show", "/api/v1/transactions",
-					   print_transaction, true };
-
-	return show_one(c, &of, argc, argv);
+	return show_one(c, a, "/api/v1/transactions", print_transaction);
 }
 
-int command_message_show(struct cli *c, int argc, char **argv)
+int command_message_show(struct cli *c, const struct args *a)
 {
-	static const struct showing of = { "message show", "/api/v1/messages",
-					   print_transaction, false };
-
-	return show_one(c, &of, argc, argv);
+	return show_one(c, a, "/api/v1/messages", print_transaction);
 }

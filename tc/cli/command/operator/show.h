@@ -6,17 +6,12 @@
  */
 
 #include "tc/cli/client.h"
+#include "tc/cli/options.h"
 #include "tc/cli/table.h"
 
-struct showing {
-	const char *command; /* "tx show" */
-	const char *path;    /* what stands in front of the id */
-	void (*print)(struct cli *c, const cJSON *tx);
-	bool undo; /* --undo: with what it wrote to a database */
-};
-
-/* The whole command: argv has the id. */
-int show_one(struct cli *c, const struct showing *of, int argc, char **argv);
+/* The whole command. `path` stands in front of the id, which is its argument. */
+int show_one(struct cli *c, const struct args *a, const char *path,
+	     void (*print)(struct cli *c, const cJSON *tx));
 
 /* All of it: branches, dirty rows, history, and what helps. */
 void print_transaction(struct cli *c, const cJSON *tx);

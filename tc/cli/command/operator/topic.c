@@ -2,8 +2,6 @@
 
 #include "base/json.h"
 #include "tc/cli/client.h"
-#include "tc/cli/help.h"
-#include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/table.h"
 
@@ -37,22 +35,15 @@ static void print_subscribers(struct cli *c, const cJSON *subscribers)
 	table_print(&t);
 }
 
-int command_topic_list(struct cli *c, int argc, char **argv)
+int command_topic_list(struct cli *c, const struct args *a)
 {
-	struct args a = { .argc = argc, .argv = argv, .words_max = 1 };
-	int rc = args_parse(c, "topic list", &a);
+	int rc;
 	struct answer answer;
 	struct url u;
 
-	if (rc != EXIT_OK)
-		return rc;
-	if (c->help) {
-		print_help(c, "topic list");
-		return EXIT_OK;
-	}
 	url_init(&u, c, "/api/v1/topics");
-	if (a.n_words == 1) {
-		url_segment(&u, a.words[0]);
+	if (a->n_words == 1) {
+		url_segment(&u, a->words[0]);
 		url_segment(&u, "subscribers");
 	}
 	rc = ask(c, &u, NULL, &answer);
@@ -83,52 +74,32 @@ static int act(struct cli *c, struct url *u, const struct buf *body,
 	return rc;
 }
 
-int command_topic_subscribe(struct cli *c, int argc, char **argv)
+int command_topic_subscribe(struct cli *c, const struct args *a)
 {
-	struct args a = {
-		.argc = argc, .argv = argv, .words_min = 3, .words_max = 3
-	};
-	int rc = args_parse(c, "topic subscribe", &a);
 	struct buf body;
 	struct json j;
 	struct url u;
 
-	if (rc != EXIT_OK)
-		return rc;
-	if (c->help) {
-		print_help(c, "topic subscribe");
-		return EXIT_OK;
-	}
 	url_init(&u, c, "/api/v1/topics");
-	url_segment(&u, a.words[0]);
+	url_segment(&u, a->words[0]);
 	url_segment(&u, "subscribers");
 	buf_init(&body, &c->arena.as_mem);
 	json_init(&j, &body);
 	json_object(&j, NULL);
-	json_text(&j, "subscriber", bytes_of(a.words[1]));
-	json_text(&j, "to", bytes_of(a.words[2]));
+	json_text(&j, "subscriber", bytes_of(a->words[1]));
+	json_text(&j, "to", bytes_of(a->words[2]));
 	json_end(&j);
 	return act(c, &u, &body, " subscribed to ");
 }
 
-int command_topic_unsubscribe(struct cli *c, int argc, char **argv)
+int command_topic_unsubscribe(struct cli *c, const struct args *a)
 {
-	struct args a = {
-		.argc = argc, .argv = argv, .words_min = 2, .words_max = 2
-	};
-	int rc = args_parse(c, "topic unsubscribe", &a);
 	struct url u;
 
-	if (rc != EXIT_OK)
-		return rc;
-	if (c->help) {
-		print_help(c, "topic unsubscribe");
-		return EXIT_OK;
-	}
 	url_init(&u, c, "/api/v1/topics");
-	url_segment(&u, a.words[0]);
+	url_segment(&u, a->words[0]);
 	url_segment(&u, "subscribers");
-	url_segment(&u, a.words[1]);
+	url_segment(&u, a->words[1]);
 	u.drop = true;
 	return act(c, &u, NULL, " unsubscribed from ");
 }

@@ -208,6 +208,15 @@ static int read_logs(struct undo *u)
 	return EXIT_FAILED;
 }
 
+struct undo_options undo_options_of(const struct args *a)
+{
+	return (struct undo_options){
+		.database = args_text(a, "undo"),
+		.reading.time_zone = args_text(a, "time-zone"),
+		.reading.accept_lossy = args_flag(a, "accept-lossy"),
+	};
+}
+
 int undo_open(struct cli *c, const struct undo_options *o, struct db **out)
 {
 	if (o->reading.time_zone &&

@@ -7,6 +7,7 @@
  */
 
 #include "tc/cli/client.h"
+#include "tc/cli/options.h"
 #include "tc/cli/repair/seata_reading.h"
 
 struct db;
@@ -17,13 +18,8 @@ struct undo_options {
 	struct seata_reading reading;
 };
 
-/* For the list of a command's options. */
-#define UNDO_OPTIONS(o)                                                        \
-	{ "undo", 0, &(o)->database, NULL },                                   \
-		{ "time-zone", 0, &(o)->reading.time_zone, NULL },             \
-	{                                                                      \
-		"accept-lossy", 0, NULL, &(o)->reading.accept_lossy            \
-	}
+/* From --undo, --time-zone and --accept-lossy. */
+struct undo_options undo_options_of(const struct args *a);
 
 /* EXIT_OK, or the exit code after saying what is wrong. */
 MUST_CHECK int undo_open(struct cli *c, const struct undo_options *o,

@@ -415,11 +415,11 @@ void answer_pass(struct cli *c, const struct answer *a)
 	buf_put_char(&c->out, '\n');
 }
 
-int show_answer(struct cli *c, struct url *u,
-		void (*print)(struct cli *c, const cJSON *answer))
+int show_result(struct cli *c, struct url *u, const struct buf *body,
+		print_fn *print)
 {
 	struct answer a;
-	int rc = ask(c, u, NULL, &a);
+	int rc = ask(c, u, body, &a);
 
 	if (rc == EXIT_OK && c->json)
 		answer_pass(c, &a);
@@ -427,6 +427,19 @@ int show_answer(struct cli *c, struct url *u,
 		print(c, a.json);
 	answer_free(&a);
 	return rc;
+}
+
+int show_answer(struct cli *c, struct url *u, print_fn *print)
+{
+	return show_result(c, u, NULL, print);
+}
+
+int show_path(struct cli *c, const char *path, print_fn *print)
+{
+	struct url u;
+
+	url_init(&u, c, path);
+	return show_answer(c, &u, print);
 }
 
 void print_next(struct cli *c, const cJSON *answer, const char *option)
@@ -476,6 +489,21 @@ struct bytes json_resource(struct cli *c, const cJSON *object)
 	}
 	if (buf_error(&text) != OK)
 		c->out.error = E_NOMEM;
+	return buf_bytes(&text);
+}
+
+struct bytes json_joined(struct cli *c, const cJSON *object, const char *name,
+			 const char *between)
+{
+	const cJSON *list = json_member(object, name), *item;
+	struct buf text;
+
+	buf_init(&text, &c->arena.as_mem);
+	cJSON_ArrayForEach(item, list)
+	{
+		buf_put_text(&text, item == list->child ? "" : between);
+		buf_put(&text, bytes_of(cJSON_GetStringValue(item)));
+	}
 	return buf_bytes(&text);
 }
 

@@ -56,9 +56,15 @@ void answer_free(struct answer *a);
 /* The body as it came, and a newline. For --json. */
 void answer_pass(struct cli *c, const struct answer *a);
 
+typedef void print_fn(struct cli *c, const cJSON *answer);
+
 /* GET it; print it for people, or pass it on. The whole of a command. */
-MUST_CHECK int show_answer(struct cli *c, struct url *u,
-			   void (*print)(struct cli *c, const cJSON *answer));
+MUST_CHECK int show_answer(struct cli *c, struct url *u, print_fn *print);
+/* The same for a path without parameters. */
+MUST_CHECK int show_path(struct cli *c, const char *path, print_fn *print);
+/* The same with the `body` of ask(). */
+MUST_CHECK int show_result(struct cli *c, struct url *u, const struct buf *body,
+			   print_fn *print);
 /* "more: add --OPTION CURSOR", if there is a page behind. */
 void print_next(struct cli *c, const cJSON *answer, const char *option);
 /* A part of an answer, as one line of JSON. */
@@ -69,6 +75,9 @@ void put_json_line(struct cli *c, const cJSON *value);
 struct bytes json_string(const cJSON *object, const char *name);
 /* Its "resource", and its "database" in brackets if it has one. In the arena. */
 struct bytes json_resource(struct cli *c, const cJSON *object);
+/* The strings of an array, with `between` between them. In the arena. */
+struct bytes json_joined(struct cli *c, const cJSON *object, const char *name,
+			 const char *between);
 uint64_t json_count(const cJSON *object, const char *name);
 bool json_flag(const cJSON *object, const char *name);
 bool json_is_null(const cJSON *object, const char *name);

@@ -1,11 +1,11 @@
 #include "tc/cli/table.h"
 
 #include "base/utf8.h"
+#include "tc/cli/terms.h"
 
-#define GAP         2
-#define FOLD        4 /* indents what did not fit into a line */
-#define COLUMNS_MAX 16
-#define LAST_MIN    30 /* columns of the terminal, for the last one */
+#define GAP      2
+#define FOLD     4  /* indents what did not fit into a line */
+#define LAST_MIN 30 /* columns of the terminal, for the last one */
 
 /* How a table is laid out. */
 struct layout {
@@ -17,7 +17,8 @@ void table_init(struct table *t, struct cli *c, const char *const *heads,
 		size_t columns)
 {
 	REQUIRE(columns > 0 && columns <= COLUMNS_MAX);
-	*t = (struct table){ .cli = c, .heads = heads, .columns = columns };
+	*t = (struct table){ .cli = c, .columns = columns };
+	memcpy(t->heads, heads, columns * sizeof *heads);
 }
 
 static bool table_grow(struct table *t)
@@ -230,8 +231,9 @@ void table_print(struct table *t)
 /* A wider column in front would push the status off the line. */
 #define LEADING_WIDTH_MAX 40
 
-static void move_to_front(struct table *t, const char **heads, const char *head)
+static void move_to_front(struct table *t, const char *head)
 {
+	const char **heads = t->heads;
 	size_t column = 0, width = 0;
 
 	while (column < t->columns && strcmp(heads[column], head) != 0)
@@ -255,15 +257,69 @@ static void move_to_front(struct table *t, const char **heads, const char *head)
 
 void table_print_transactions(struct table *t)
 {
-	const char *heads[COLUMNS_MAX];
-	struct table reordered = *t;
-
-	memcpy(heads, t->heads, t->columns * sizeof *heads);
-	reordered.heads = heads;
 	if (t->cli->width > 0) {
-		move_to_front(&reordered, heads, "MACHINE");
-		move_to_front(&reordered, heads, "NAME");
-		move_to_front(&reordered, heads, "KEY");
+		move_to_front(t, "MACHINE");
+		move_to_front(t, "NAME");
+		move_to_front(t, "KEY");
 	}
-	table_print(&reordered);
+	table_print(t);
+}
+
+/* ---- tables of JSON objects ---- */
+
+void cell_text(struct table *t, const cJSON *row, const char *member)
+{
+	table_cell(t, json_string(row, member));
+}
+
+void cell_count(struct table *t, const cJSON *row, const char *member)
+{
+	table_count(t, json_count(row, member));
+}
+
+void cell_span(struct table *t, const cJSON *row, const char *member)
+{
+	table_span(t, json_count(row, member));
+}
+
+void cell_resource(struct table *t, const cJSON *row, const char *member)
+{
+	table_noted(t, json_string(row, member), json_string(row, "database"));
+}
+
+void cell_status(struct table *t, const cJSON *row, const char *member)
+{
+	table_noted(t, json_string(row, member),
+		    bytes_of(terms_forced_end(row)));
+}
+
+void table_init_columns(struct table *t, struct cli *c,
+			const struct table_column *columns, size_t n)
+{
+	REQUIRE(n > 0 && n <= COLUMNS_MAX);
+	*t = (struct table){ .cli = c, .columns = n, .of = columns };
+	for (size_t i = 0; i < n; i++)
+		t->heads[i] = columns[i].head;
+}
+
+void table_add_row(struct table *t, const cJSON *row)
+{
+	for (size_t i = 0; i < t->columns; i++)
+		t->of[i].cell(t, row, t->of[i].member);
+}
+
+void print_table(struct cli *c, const struct table_column *columns, size_t n,
+		 const cJSON *rows, enum paint (*paint_of)(const cJSON *row))
+{
+	const cJSON *row;
+	struct table t;
+
+	table_init_columns(&t, c, columns, n);
+	cJSON_ArrayForEach(row, rows)
+	{
+		table_add_row(&t, row);
+		if (paint_of)
+			table_row_paint(&t, paint_of(row));
+	}
+	table_print(&t);
 }

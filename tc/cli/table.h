@@ -5,15 +5,19 @@
  * Text in columns, as wide as the terminal.
  */
 
+#include "tc/cli/client.h"
 #include "tc/cli/say.h"
+
+#define COLUMNS_MAX 16
 
 /* As much as fits into so many columns, with an ellipsis if that is not all. */
 void put_cut(struct buf *out, struct bytes text, size_t width);
 
 struct table {
 	struct cli *cli;
-	const char *const *heads;
+	const char *heads[COLUMNS_MAX];
 	size_t columns;
+	const struct table_column *of; /* NULL after table_init() */
 	size_t indent;
 	bool flat;           /* a line a row, however long */
 	struct bytes *cells; /* row by row */
@@ -44,5 +48,29 @@ void table_print(struct table *t);
 /* The same for a list of transactions. At a terminal the business key and the name come first;
  * in a pipe the xid does, because scripts count columns. */
 void table_print_transactions(struct table *t);
+
+/* ---- tables of JSON objects, declared with one row for each column ---- */
+
+/* Adds the cell for an object's member. One that reads several members ignores `member`. */
+typedef void cell_fn(struct table *t, const cJSON *row, const char *member);
+
+struct table_column {
+	const char *head, *member;
+	cell_fn *cell;
+};
+
+cell_fn cell_text, cell_count, cell_span;
+/* With its "database" as a note. */
+cell_fn cell_resource;
+/* With the note of terms_forced_end(). */
+cell_fn cell_status;
+
+void table_init_columns(struct table *t, struct cli *c,
+			const struct table_column *columns, size_t n);
+void table_add_row(struct table *t, const cJSON *row);
+
+/* Prints a whole array. `paint_of` gives each row's colour, and may be NULL. */
+void print_table(struct cli *c, const struct table_column *columns, size_t n,
+		 const cJSON *rows, enum paint (*paint_of)(const cJSON *row));
 
 #endif

@@ -14,65 +14,38 @@
  * interface.
  */
 
-static struct bytes scopes_of(struct cli *c, const cJSON *token)
+static void cell_scopes(struct table *t, const cJSON *token, const char *member)
 {
-	const cJSON *item;
-	struct buf b;
-
-	buf_init(&b, &c->arena.as_mem);
-	cJSON_ArrayForEach(item, json_member(token, "scopes"))
-	{
-		buf_put_text(&b, b.len ? " " : "");
-		buf_put(&b, bytes_of(cJSON_GetStringValue(item)));
-	}
-	return buf_bytes(&b);
+	table_cell(t, json_joined(t->cli, token, member, " "));
 }
 
-static struct bytes when(const cJSON *token, const char *name)
+static void cell_when(struct table *t, const cJSON *token, const char *member)
 {
-	return json_is_null(token, name) ? BYTES("never")
-					 : json_string(token, name);
+	table_cell(t, json_is_null(token, member) ? BYTES("never")
+						  : json_string(token, member));
 }
 
-static void print_tokens(struct cli *c, const cJSON *tokens)
+static void print_tokens(struct cli *c, const cJSON *answer)
 {
-	static const char *const heads[] = { "ID",        "LABEL",
-					     "SCOPES",    "EXPIRES",
-					     "LAST USED", "CREATED BY" };
-	const cJSON *token;
-	struct table t;
+	static const struct table_column columns[] = {
+		{ "ID", "id", cell_text },
+		{ "LABEL", "label", cell_text },
+		{ "SCOPES", "scopes", cell_scopes },
+		{ "EXPIRES", "expires_at", cell_expiry },
+		{ "LAST USED", "used_at", cell_when },
+		{ "CREATED BY", "created_by", cell_text },
+	};
+	const cJSON *tokens = json_member(answer, "tokens");
 
-	if (cJSON_GetArraySize(tokens) == 0) {
+	if (cJSON_GetArraySize(tokens) == 0)
 		buf_put_text(&c->out, "no API tokens\n");
-		return;
-	}
-	table_init(&t, c, heads, ARRAY_LEN(heads));
-	cJSON_ArrayForEach(token, tokens)
-	{
-		table_cell(&t, json_string(token, "id"));
-		table_cell(&t, json_string(token, "label"));
-		table_cell(&t, scopes_of(c, token));
-		table_expiry(&t, token);
-		table_cell(&t, when(token, "used_at"));
-		table_cell(&t, json_string(token, "created_by"));
-	}
-	table_print(&t);
+	else
+		print_table(c, columns, ARRAY_LEN(columns), tokens, NULL);
 }
 
 int command_token_list(struct cli *c, const struct args *)
 {
-	struct answer answer;
-	struct url u;
-	int rc;
-
-	url_init(&u, c, "/api/v1/tokens");
-	rc = ask(c, &u, NULL, &answer);
-	if (rc == EXIT_OK && c->json)
-		answer_pass(c, &answer);
-	else if (rc == EXIT_OK)
-		print_tokens(c, json_member(answer.json, "tokens"));
-	answer_free(&answer);
-	return rc;
+	return show_path(c, "/api/v1/tokens", print_tokens);
 }
 
 /* ---- create ---- */
@@ -180,11 +153,19 @@ int command_token_create(struct cli *c, const struct args *a)
 	return rc;
 }
 
+static void print_scopes(struct cli *c, const cJSON *token)
+{
+	buf_put_text(&c->out, "token ");
+	put_safe(&c->out, json_string(token, "label"));
+	buf_put_text(&c->out, " now has the scopes: ");
+	put_safe(&c->out, json_joined(c, token, "scopes", " "));
+	buf_put_char(&c->out, '\n');
+}
+
 int command_token_set(struct cli *c, const struct args *a)
 {
 	const struct order o = { .scopes = args_text(a, "scope"),
 				 .reason = args_text(a, "reason") };
-	struct answer answer;
 	struct buf body;
 	struct url u;
 	int rc;
@@ -195,18 +176,7 @@ int command_token_set(struct cli *c, const struct args *a)
 		return rc;
 	url_init(&u, c, "/api/v1/tokens");
 	url_segment(&u, a->words[0]);
-	rc = ask(c, &u, &body, &answer);
-	if (rc == EXIT_OK && c->json) {
-		answer_pass(c, &answer);
-	} else if (rc == EXIT_OK) {
-		buf_put_text(&c->out, "token ");
-		put_safe(&c->out, json_string(answer.json, "label"));
-		buf_put_text(&c->out, " now has the scopes: ");
-		put_safe(&c->out, scopes_of(c, answer.json));
-		buf_put_char(&c->out, '\n');
-	}
-	answer_free(&answer);
-	return rc;
+	return show_result(c, &u, &body, print_scopes);
 }
 
 int command_token_revoke(struct cli *c, const struct args *a)

@@ -5,9 +5,10 @@
 #include "tc/cli/table.h"
 
 /* The cell that says when a token or key expires, or that it has. */
-static inline void table_expiry(struct table *t, const cJSON *credential)
+static inline void cell_expiry(struct table *t, const cJSON *credential,
+			       const char *member)
 {
-	const struct bytes at = json_string(credential, "expires_at");
+	const struct bytes at = json_string(credential, member);
 
 	if (json_flag(credential, "expired"))
 		table_noted(t, BYTES("expired"), at);

@@ -21,73 +21,53 @@
 
 /* ---- list ---- */
 
-static void print_applications(struct cli *c, const cJSON *applications)
+static void print_applications(struct cli *c, const cJSON *answer)
 {
-	static const char *const heads[] = { "APPLICATION", "KEYS", "AGENTS" };
-	const cJSON *a;
-	struct table t;
+	static const struct table_column columns[] = {
+		{ "APPLICATION", "application", cell_text },
+		{ "KEYS", "keys", cell_count },
+		{ "AGENTS", "agents", cell_count },
+	};
+	const cJSON *applications = json_member(answer, "applications");
 
-	if (cJSON_GetArraySize(applications) == 0) {
-		buf_put_text(&c->out, "no application has a key, and no agent "
-				      "is connected\n");
-		return;
-	}
-	table_init(&t, c, heads, ARRAY_LEN(heads));
-	cJSON_ArrayForEach(a, applications)
-	{
-		table_cell(&t, json_string(a, "application"));
-		table_count(&t, json_count(a, "keys"));
-		table_count(&t, json_count(a, "agents"));
-	}
-	table_print(&t);
+	if (cJSON_GetArraySize(applications) == 0)
+		buf_put_text(
+			&c->out,
+			"no application has a key, and no agent is connected\n");
+	else
+		print_table(c, columns, ARRAY_LEN(columns), applications, NULL);
 }
 
-static struct bytes resources_of(struct cli *c, const cJSON *key)
+static void cell_resources(struct table *t, const cJSON *key,
+			   const char *member)
 {
-	const cJSON *r;
-	struct buf b;
+	const struct bytes names = json_joined(t->cli, key, member, " ");
 
-	buf_init(&b, &c->arena.as_mem);
-	cJSON_ArrayForEach(r, json_member(key, "resources"))
-	{
-		if (b.len)
-			buf_put_char(&b, ' ');
-		if (cJSON_IsString(r))
-			buf_put_text(&b, cJSON_GetStringValue(r));
-	}
-	return b.len ? buf_bytes(&b) : BYTES("all");
+	table_cell(t, names.len ? names : BYTES("all"));
 }
 
-static struct bytes reach_of(const cJSON *key)
+static void cell_reach(struct table *t, const cJSON *key, const char *member)
 {
-	if (json_flag(key, "backoffice"))
-		return BYTES("all (backoffice)");
-	return BYTES("own");
+	table_cell(t, json_flag(key, member) ? BYTES("all (backoffice)")
+					     : BYTES("own"));
 }
 
-static void print_keys(struct cli *c, const cJSON *keys)
+static void print_keys(struct cli *c, const cJSON *answer)
 {
-	static const char *const heads[] = { "KEY",          "CREATED",
-					     "CREATED BY",   "EXPIRES",
-					     "TRANSACTIONS", "RESOURCES" };
-	const cJSON *k;
-	struct table t;
+	static const struct table_column columns[] = {
+		{ "KEY", "key_id", cell_text },
+		{ "CREATED", "created_at", cell_text },
+		{ "CREATED BY", "created_by", cell_text },
+		{ "EXPIRES", "expires_at", cell_expiry },
+		{ "TRANSACTIONS", "backoffice", cell_reach },
+		{ "RESOURCES", "resources", cell_resources },
+	};
+	const cJSON *keys = json_member(answer, "keys");
 
-	if (cJSON_GetArraySize(keys) == 0) {
+	if (cJSON_GetArraySize(keys) == 0)
 		buf_put_text(&c->out, "no keys\n");
-		return;
-	}
-	table_init(&t, c, heads, ARRAY_LEN(heads));
-	cJSON_ArrayForEach(k, keys)
-	{
-		table_cell(&t, json_string(k, "key_id"));
-		table_cell(&t, json_string(k, "created_at"));
-		table_cell(&t, json_string(k, "created_by"));
-		table_expiry(&t, k);
-		table_cell(&t, reach_of(k));
-		table_cell(&t, resources_of(c, k));
-	}
-	table_print(&t);
+	else
+		print_table(c, columns, ARRAY_LEN(columns), keys, NULL);
 }
 
 static void keys_url(struct url *u, struct cli *c, const char *application)
@@ -101,22 +81,12 @@ static void keys_url(struct url *u, struct cli *c, const char *application)
 
 int command_key_list(struct cli *c, const struct args *a)
 {
-	const char *application;
-	struct answer answer;
+	const char *application = a->n_words ? a->words[0] : NULL;
 	struct url u;
-	int rc;
 
-	application = a->n_words ? a->words[0] : NULL;
 	keys_url(&u, c, application);
-	rc = ask(c, &u, NULL, &answer);
-	if (rc == EXIT_OK && c->json)
-		answer_pass(c, &answer);
-	else if (rc == EXIT_OK && application)
-		print_keys(c, json_member(answer.json, "keys"));
-	else if (rc == EXIT_OK)
-		print_applications(c, json_member(answer.json, "applications"));
-	answer_free(&answer);
-	return rc;
+	return show_answer(c, &u,
+			   application ? print_keys : print_applications);
 }
 
 /* ---- create ---- */

@@ -176,45 +176,23 @@ int command_logout(struct cli *c, const struct args *)
 
 /* ---- whoami ---- */
 
-static void print_list(struct cli *c, const cJSON *list)
+static void print_identity(struct cli *c, const cJSON *me)
 {
-	const cJSON *item;
-	bool first = true;
+	const struct bytes may = json_joined(c, me, "may", ", ");
 
-	cJSON_ArrayForEach(item, list)
-	{
-		buf_put_text(&c->out, first ? " " : ", ");
-		put_safe(&c->out, bytes_of(cJSON_GetStringValue(item)));
-		first = false;
+	put_safe(&c->out, json_string(me, "kind"));
+	buf_put_char(&c->out, ' ');
+	put_safe(&c->out, json_string(me, "name"));
+	if (json_member(me, "role")) {
+		buf_put_text(&c->out, ", ");
+		put_safe(&c->out, json_string(me, "role"));
 	}
-	if (first)
-		buf_put_text(&c->out, " none");
+	buf_printf(&c->out, ", at %s\npermissions: ", c->server);
+	put_safe(&c->out, may.len ? may : BYTES("none"));
 	buf_put_char(&c->out, '\n');
 }
 
 int command_whoami(struct cli *c, const struct args *)
 {
-	struct answer answer;
-	struct url u;
-	int rc;
-
-	url_init(&u, c, "/api/v1/me");
-	rc = ask(c, &u, NULL, &answer);
-	if (rc == EXIT_OK && c->json) {
-		answer_pass(c, &answer);
-	} else if (rc == EXIT_OK) {
-		bool person = json_member(answer.json, "role") != NULL;
-
-		put_safe(&c->out, json_string(answer.json, "kind"));
-		buf_put_char(&c->out, ' ');
-		put_safe(&c->out, json_string(answer.json, "name"));
-		if (person) {
-			buf_put_text(&c->out, ", ");
-			put_safe(&c->out, json_string(answer.json, "role"));
-		}
-		buf_printf(&c->out, ", at %s\npermissions:", c->server);
-		print_list(c, json_member(answer.json, "may"));
-	}
-	answer_free(&answer);
-	return rc;
+	return show_path(c, "/api/v1/me", print_identity);
 }

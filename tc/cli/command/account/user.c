@@ -19,49 +19,35 @@ static void users_url(struct url *u, struct cli *c, const char *name)
 
 /* ---- list ---- */
 
-static struct bytes state_of(const cJSON *user)
+static void cell_state(struct table *t, const cJSON *user, const char *)
 {
-	if (json_flag(user, "disabled"))
-		return BYTES("disabled");
-	return json_flag(user, "must_change") ? BYTES("must change password")
-					      : BYTES("");
+	if (json_flag(user, "disabled")) {
+		table_cell(t, BYTES("disabled"));
+		table_row_paint(t, PAINT_DIM);
+	} else {
+		table_cell(t, json_flag(user, "must_change")
+				      ? BYTES("must change password")
+				      : BYTES(""));
+	}
 }
 
-static void print_users(struct cli *c, const cJSON *users)
+static void print_users(struct cli *c, const cJSON *answer)
 {
-	static const char *const heads[] = { "NAME", "ROLE", "CREATED",
-					     "PASSWORD CHANGED", "STATE" };
-	const cJSON *user;
-	struct table t;
+	static const struct table_column columns[] = {
+		{ "NAME", "name", cell_text },
+		{ "ROLE", "role", cell_text },
+		{ "CREATED", "created_at", cell_text },
+		{ "PASSWORD CHANGED", "password_changed_at", cell_text },
+		{ "STATE", NULL, cell_state },
+	};
 
-	table_init(&t, c, heads, ARRAY_LEN(heads));
-	cJSON_ArrayForEach(user, users)
-	{
-		table_cell(&t, json_string(user, "name"));
-		table_cell(&t, json_string(user, "role"));
-		table_cell(&t, json_string(user, "created_at"));
-		table_cell(&t, json_string(user, "password_changed_at"));
-		table_cell(&t, state_of(user));
-		if (json_flag(user, "disabled"))
-			table_row_paint(&t, PAINT_DIM);
-	}
-	table_print(&t);
+	print_table(c, columns, ARRAY_LEN(columns),
+		    json_member(answer, "users"), NULL);
 }
 
 int command_user_list(struct cli *c, const struct args *)
 {
-	struct answer answer;
-	struct url u;
-	int rc;
-
-	users_url(&u, c, NULL);
-	rc = ask(c, &u, NULL, &answer);
-	if (rc == EXIT_OK && c->json)
-		answer_pass(c, &answer);
-	else if (rc == EXIT_OK)
-		print_users(c, json_member(answer.json, "users"));
-	answer_free(&answer);
-	return rc;
+	return show_path(c, "/api/v1/users", print_users);
 }
 
 /* ---- what came of an order ---- */

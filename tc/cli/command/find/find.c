@@ -46,23 +46,21 @@ static void put_holders(struct table *t, const cJSON *rows, const cJSON *locks)
 
 static void print_matches(struct cli *c, const cJSON *rows, const cJSON *locks)
 {
-	static const char *const heads[] = { "XID",  "STATUS", "STARTED",
-					     "NAME", "KEY",    "MATCHED" };
-	static const char *const members[] = { "xid",          "status",
-					       "began_at",     "name",
-					       "business_key", "matched" };
+	static const struct table_column columns[] = {
+		{ "XID", "xid", cell_text },
+		{ "STATUS", "status", cell_status },
+		{ "STARTED", "began_at", cell_text },
+		{ "NAME", "name", cell_text },
+		{ "KEY", "business_key", cell_text },
+		{ "MATCHED", "matched", cell_text },
+	};
 	const cJSON *tx;
 	struct table t;
 
-	table_init(&t, c, heads, ARRAY_LEN(heads));
+	table_init_columns(&t, c, columns, ARRAY_LEN(columns));
 	cJSON_ArrayForEach(tx, rows)
 	{
-		for (size_t i = 0; i < ARRAY_LEN(members); i++)
-			if (strcmp(members[i], "status") == 0)
-				table_noted(&t, json_string(tx, "status"),
-					    bytes_of(terms_forced_end(tx)));
-			else
-				table_cell(&t, json_string(tx, members[i]));
+		table_add_row(&t, tx);
 		if (json_flag(tx, "hung"))
 			table_row_paint(&t, PAINT_RED);
 		else if (*terms_forced_end(tx))

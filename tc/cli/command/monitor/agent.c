@@ -25,9 +25,11 @@ static struct bytes shown_resource(struct cli *c, const cJSON *agent,
 }
 
 /* "nine, ten, …" */
-static struct bytes resources(struct cli *c, const cJSON *agent)
+static void cell_resources(struct table *t, const cJSON *agent,
+			   const char *member)
 {
-	const cJSON *list = json_member(agent, "resources"), *name;
+	struct cli *c = t->cli;
+	const cJSON *list = json_member(agent, member), *name;
 	const char *between = "";
 	struct buf text;
 
@@ -38,9 +40,7 @@ static struct bytes resources(struct cli *c, const cJSON *agent)
 		buf_put(&text, shown_resource(c, agent, name));
 		between = ", ";
 	}
-	if (buf_error(&text) != OK)
-		c->out.error = E_NOMEM;
-	return buf_bytes(&text);
+	table_cell(t, buf_bytes(&text));
 }
 
 static void cell_ago(struct table *t, const cJSON *agent, const char *member)
@@ -57,53 +57,41 @@ static bool is_ill(const cJSON *agent)
 	       json_string(agent, "failing_since").len > 0;
 }
 
+static enum paint unserved_paint(const cJSON *resource)
+{
+	return json_count(resource, "waiting") > 0 ? PAINT_RED : PAINT_YELLOW;
+}
+
 static void print_unserved(struct cli *c, const cJSON *answer)
 {
-	static const char *const heads[] = { "NO AGENT CONNECTED", "WAITING",
-					     "OVERDUE", "APPLICATION",
-					     "SINCE" };
+	static const struct table_column columns[] = {
+		{ "NO AGENT CONNECTED", "resource", cell_resource },
+		{ "WAITING", "waiting", cell_count },
+		{ "OVERDUE", "late", cell_count },
+		{ "APPLICATION", "application", cell_text },
+		{ "SINCE", "since", cell_text },
+	};
 	const cJSON *all = json_member(answer, "unserved");
-	const cJSON *one;
-	struct table t;
 
 	if (cJSON_GetArraySize(all) == 0)
 		return;
-	table_init(&t, c, heads, ARRAY_LEN(heads));
-	cJSON_ArrayForEach(one, all)
-	{
-		table_noted(&t, json_string(one, "resource"),
-			    json_string(one, "database"));
-		table_count(&t, json_count(one, "waiting"));
-		table_count(&t, json_count(one, "late"));
-		table_cell(&t, json_string(one, "application"));
-		table_cell(&t, json_string(one, "since"));
-		table_row_paint(&t, json_count(one, "waiting") > 0
-					    ? PAINT_RED
-					    : PAINT_YELLOW);
-	}
 	buf_put_char(&c->out, '\n');
-	table_print(&t);
+	print_table(c, columns, ARRAY_LEN(columns), all, unserved_paint);
 }
 
 static void print_gone(struct cli *c, const cJSON *gone)
 {
-	static const char *const heads[] = { "DISCONNECTED", "APPLICATION",
-					     "INSTANCE", "RESOURCES" };
-	const cJSON *a;
-	struct table t;
+	static const struct table_column columns[] = {
+		{ "DISCONNECTED", "gone_at", cell_text },
+		{ "APPLICATION", "application", cell_text },
+		{ "INSTANCE", "instance", cell_text },
+		{ "RESOURCES", "resources", cell_resources },
+	};
 
 	if (cJSON_GetArraySize(gone) == 0)
 		return;
-	table_init(&t, c, heads, ARRAY_LEN(heads));
-	cJSON_ArrayForEach(a, gone)
-	{
-		table_cell(&t, json_string(a, "gone_at"));
-		table_cell(&t, json_string(a, "application"));
-		table_cell(&t, json_string(a, "instance"));
-		table_cell(&t, resources(c, a));
-	}
 	buf_put_char(&c->out, '\n');
-	table_print(&t);
+	print_table(c, columns, ARRAY_LEN(columns), gone, NULL);
 }
 
 static void print_trouble(struct cli *c, const cJSON *answer)
@@ -125,62 +113,59 @@ static void print_trouble(struct cli *c, const cJSON *answer)
 
 int print_agent_trouble(struct cli *c)
 {
-	struct url u;
+	return show_path(c, "/api/v1/agents", print_trouble);
+}
 
-	url_init(&u, c, "/api/v1/agents");
-	return show_answer(c, &u, print_trouble);
+static void cell_application(struct table *t, const cJSON *agent,
+			     const char *member)
+{
+	table_cell(t, json_flag(agent, "url") ? BYTES("(HTTP)")
+					      : json_string(agent, member));
+}
+
+static void cell_error(struct table *t, const cJSON *agent, const char *member)
+{
+	table_cell(t, json_string(agent, "failing_since").len > 0
+			      ? json_string(agent, member)
+			      : BYTES(""));
+}
+
+static enum paint agent_paint(const cJSON *agent)
+{
+	return is_ill(agent) ? PAINT_RED : PAINT_PLAIN;
 }
 
 static void print_agents(struct cli *c, const cJSON *answer)
 {
-	static const char *const heads[] = {
-		"PEER",      "APPLICATION", "STATE",      "ADDRESS", "VERSION",
-		"CONNECTED", "LAST SEEN",   "IN FLIGHT",  "QUEUED",  "WAITING",
-		"KEY",       "RESOURCES",   "LAST ERROR",
+	static const struct table_column columns[] = {
+		{ "PEER", "peer", cell_text },
+		{ "APPLICATION", "application", cell_application },
+		{ "STATE", "health", cell_text },
+		{ "ADDRESS", "address", cell_text },
+		{ "VERSION", "version", cell_text },
+		{ "CONNECTED", "connected_ms", cell_ago },
+		{ "LAST SEEN", "last_heard_ms", cell_ago },
+		{ "IN FLIGHT", "in_flight", cell_count },
+		{ "QUEUED", "queued", cell_count },
+		{ "WAITING", "waiting", cell_count },
+		{ "KEY", "key_id", cell_text },
+		{ "RESOURCES", "resources", cell_resources },
+		{ "LAST ERROR", "last_error", cell_error },
 	};
-	const cJSON *agents = json_member(answer, "agents"), *a;
-	struct table t;
+	const cJSON *agents = json_member(answer, "agents");
 
-	if (cJSON_GetArraySize(agents) == 0) {
+	if (cJSON_GetArraySize(agents) == 0)
 		buf_put_text(&c->out, "no agents\n");
-		print_unserved(c, answer);
-		print_gone(c, json_member(answer, "gone"));
-		return;
-	}
-	table_init(&t, c, heads, ARRAY_LEN(heads));
-	cJSON_ArrayForEach(a, agents)
-	{
-		table_cell(&t, json_string(a, "peer"));
-		table_cell(&t, json_flag(a, "url")
-				       ? BYTES("(HTTP)")
-				       : json_string(a, "application"));
-		table_cell(&t, json_string(a, "health"));
-		table_cell(&t, json_string(a, "address"));
-		table_cell(&t, json_string(a, "version"));
-		cell_ago(&t, a, "connected_ms");
-		cell_ago(&t, a, "last_heard_ms");
-		table_count(&t, json_count(a, "in_flight"));
-		table_count(&t, json_count(a, "queued"));
-		table_count(&t, json_count(a, "waiting"));
-		table_cell(&t, json_string(a, "key_id"));
-		table_cell(&t, resources(c, a));
-		table_cell(&t, json_string(a, "failing_since").len > 0
-				       ? json_string(a, "last_error")
-				       : BYTES(""));
-		if (is_ill(a))
-			table_row_paint(&t, PAINT_RED);
-	}
-	table_print(&t);
+	else
+		print_table(c, columns, ARRAY_LEN(columns), agents,
+			    agent_paint);
 	print_unserved(c, answer);
 	print_gone(c, json_member(answer, "gone"));
 }
 
 int command_agent_list(struct cli *c, const struct args *)
 {
-	struct url u;
-
-	url_init(&u, c, "/api/v1/agents");
-	return show_answer(c, &u, print_agents);
+	return show_path(c, "/api/v1/agents", print_agents);
 }
 
 /* ---- show ---- */

@@ -42,7 +42,7 @@ static void put_change_member(struct buf *out, const cJSON *old,
 }
 
 /* "role: viewer -> admin"; of something that was created or removed, all its members. */
-static struct bytes change_summary(struct cli *c, const cJSON *entry)
+static void cell_change(struct table *t, const cJSON *entry, const char *)
 {
 	static const char *const notes[] = { "key_id", "subscriber",
 					     "password_reset", "unsigned",
@@ -53,7 +53,7 @@ static struct bytes change_summary(struct cli *c, const cJSON *entry)
 	const cJSON *shown = after ? after : before;
 	struct buf text;
 
-	buf_init(&text, &c->arena.as_mem);
+	buf_init(&text, &t->cli->arena.as_mem);
 	for (size_t i = 0; i < ARRAY_LEN(notes); i++)
 		if (json_member(change, notes[i]))
 			put_change_member(&text, NULL,
@@ -66,36 +66,41 @@ static struct bytes change_summary(struct cli *c, const cJSON *entry)
 		if (!cJSON_Compare(old, member, true))
 			put_change_member(&text, old, member);
 	}
-	if (buf_error(&text) != OK)
-		c->out.error = E_NOMEM;
-	return buf_bytes(&text);
+	table_cell(t, buf_bytes(&text));
+}
+
+static void cell_action(struct table *t, const cJSON *entry, const char *member)
+{
+	table_noted(t, json_string(entry, member),
+		    json_string(entry, "target"));
+}
+
+static void cell_xid(struct table *t, const cJSON *entry, const char *member)
+{
+	table_xid(t, json_string(entry, member),
+		  json_string(entry, "business_key"));
+}
+
+static enum paint entry_paint(const cJSON *entry)
+{
+	return json_flag(entry, "done") ? PAINT_PLAIN : PAINT_YELLOW;
 }
 
 static void print_audit(struct cli *c, const cJSON *answer)
 {
-	static const char *const heads[] = { "TIME",   "ACTOR",  "ACTION",
-					     "XID",    "BRANCH", "OUTCOME",
-					     "REASON", "CHANGE" };
-	const cJSON *entries = json_member(answer, "audit"), *e;
-	struct table t;
+	static const struct table_column columns[] = {
+		{ "TIME", "at", cell_text },
+		{ "ACTOR", "actor", cell_text },
+		{ "ACTION", "action", cell_action },
+		{ "XID", "xid", cell_xid },
+		{ "BRANCH", "branch", cell_text },
+		{ "OUTCOME", "outcome", cell_text },
+		{ "REASON", "reason", cell_text },
+		{ "CHANGE", NULL, cell_change },
+	};
 
-	table_init(&t, c, heads, ARRAY_LEN(heads));
-	cJSON_ArrayForEach(e, entries)
-	{
-		table_cell(&t, json_string(e, "at"));
-		table_cell(&t, json_string(e, "actor"));
-		table_noted(&t, json_string(e, "action"),
-			    json_string(e, "target"));
-		table_xid(&t, json_string(e, "xid"),
-			  json_string(e, "business_key"));
-		table_cell(&t, json_string(e, "branch"));
-		table_cell(&t, json_string(e, "outcome"));
-		table_cell(&t, json_string(e, "reason"));
-		table_cell(&t, change_summary(c, e));
-		if (!json_flag(e, "done"))
-			table_row_paint(&t, PAINT_YELLOW);
-	}
-	table_print(&t);
+	print_table(c, columns, ARRAY_LEN(columns),
+		    json_member(answer, "audit"), entry_paint);
 }
 
 /* Each with what it changed, in the coordinator's words. */

@@ -16,46 +16,38 @@
 #define ASK_MS   1000
 
 /* The API's state of a node, in the words of the console. */
-static struct bytes node_state(const cJSON *node)
+static void cell_state(struct table *t, const cJSON *node, const char *member)
 {
-	struct bytes state = json_string(node, "state");
+	struct bytes state = json_string(node, member);
 
 	if (json_flag(node, "leads"))
-		return BYTES("leader");
-	if (bytes_equal(state, BYTES("silent")))
-		return BYTES("unresponsive");
-	if (bytes_equal(state, BYTES("misses turns")))
-		return BYTES("lagging");
-	return state;
+		state = BYTES("leader");
+	else if (bytes_equal(state, BYTES("silent")))
+		state = BYTES("unresponsive");
+	else if (bytes_equal(state, BYTES("misses turns")))
+		state = BYTES("lagging");
+	table_cell(t, state);
 }
 
-static void print_nodes(struct cli *c, const cJSON *nodes)
+static enum paint node_paint(const cJSON *node)
 {
-	static const char *const heads[] = { "NODE",    "STATE",  "LAST SEEN",
-					     "VERSION", "AGENTS", "HTTP" };
-	const cJSON *n;
-	struct table t;
-
-	table_init(&t, c, heads, ARRAY_LEN(heads));
-	cJSON_ArrayForEach(n, nodes)
-	{
-		table_cell(&t, json_string(n, "node"));
-		table_cell(&t, node_state(n));
-		table_span(&t, json_count(n, "silent_ms"));
-		table_cell(&t, json_string(n, "version"));
-		table_cell(&t, json_string(n, "agents"));
-		table_cell(&t, json_string(n, "http"));
-		if (json_flag(n, "leads"))
-			table_row_paint(&t, PAINT_BOLD);
-	}
-	table_print(&t);
+	return json_flag(node, "leads") ? PAINT_BOLD : PAINT_PLAIN;
 }
 
 static void print_group(struct cli *c, const cJSON *group)
 {
+	static const struct table_column columns[] = {
+		{ "NODE", "node", cell_text },
+		{ "STATE", "state", cell_state },
+		{ "LAST SEEN", "silent_ms", cell_span },
+		{ "VERSION", "version", cell_text },
+		{ "AGENTS", "agents", cell_text },
+		{ "HTTP", "http", cell_text },
+	};
 	struct bytes error = json_string(group, "error");
 
-	print_nodes(c, json_member(group, "nodes"));
+	print_table(c, columns, ARRAY_LEN(columns), json_member(group, "nodes"),
+		    node_paint);
 	buf_put_text(&c->out, "epoch ");
 	put_safe(&c->out, json_string(group, "epoch"));
 	buf_put_text(&c->out, ", commit sequence ");
@@ -79,10 +71,7 @@ static void print_group(struct cli *c, const cJSON *group)
 
 int command_group_list(struct cli *c, const struct args *)
 {
-	struct url u;
-
-	url_init(&u, c, "/api/v1/group");
-	return show_answer(c, &u, print_group);
+	return show_path(c, "/api/v1/group", print_group);
 }
 
 /* ---- move ---- */

@@ -122,10 +122,7 @@ static void print_all_incidents(struct cli *c, const cJSON *answer)
 
 int command_incidents(struct cli *c, const struct args *)
 {
-	struct url u;
-
-	url_init(&u, c, "/api/v1/incidents");
-	return show_answer(c, &u, print_all_incidents);
+	return show_path(c, "/api/v1/incidents", print_all_incidents);
 }
 
 /* A service's token may not read the route. */

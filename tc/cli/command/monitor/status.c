@@ -159,19 +159,19 @@ static uint64_t print_statuses(struct cli *c, const cJSON *statuses)
 
 static void print_ages(struct cli *c, const cJSON *ages)
 {
-	static const char *const heads[] = { "OLDER THAN", "ACTIVE",
-					     "NEED ATTENTION" };
+	static const struct table_column columns[] = {
+		{ "OLDER THAN", "older_than_ms", cell_span },
+		{ "ACTIVE", "count", cell_count },
+		{ "NEED ATTENTION", "hung", cell_count },
+	};
 	const cJSON *a;
 	struct table t;
 
-	table_init(&t, c, heads, ARRAY_LEN(heads));
+	table_init_columns(&t, c, columns, ARRAY_LEN(columns));
 	cJSON_ArrayForEach(a, ages)
 	{
-		if (json_count(a, "count") == 0)
-			continue;
-		table_span(&t, json_count(a, "older_than_ms"));
-		table_count(&t, json_count(a, "count"));
-		table_count(&t, json_count(a, "hung"));
+		if (json_count(a, "count") > 0)
+			table_add_row(&t, a);
 	}
 	if (t.n_cells == 0)
 		return;
@@ -196,13 +196,29 @@ static void print_late(struct cli *c, const cJSON *unfinished)
 	buf_put_char(&c->out, '\n');
 }
 
+static void cell_why(struct table *t, const cJSON *orphan, const char *)
+{
+	table_cell(t, bytes_of(orphan_words_of(orphan).name));
+}
+
+static void cell_held(struct table *t, const cJSON *orphan, const char *member)
+{
+	table_cell(t, bytes_equal(json_string(orphan, member), BYTES("AT"))
+			      ? BYTES("captured rows: treaty at resolve")
+			      : BYTES("prepared XA branch"));
+}
+
 static void print_orphaned(struct cli *c, const cJSON *branches)
 {
-	static const char *const heads[] = { "XID",        "BRANCH", "RESOURCE",
-					     "LISTED FOR", "WHY",    "" };
+	static const struct table_column columns[] = {
+		{ "XID", "xid", cell_text },
+		{ "BRANCH", "branch", cell_text },
+		{ "RESOURCE", "resource", cell_text },
+		{ "LISTED FOR", "age_ms", cell_span },
+		{ "WHY", NULL, cell_why },
+		{ "", "mode", cell_held },
+	};
 	int n = cJSON_GetArraySize(branches);
-	const cJSON *b;
-	struct table t;
 
 	if (n == 0)
 		return;
@@ -211,20 +227,7 @@ static void print_orphaned(struct cli *c, const cJSON *branches)
 		   n == 1 ? "branch needs" : "branches need");
 	paint(c, PAINT_PLAIN);
 	buf_put_text(&c->out, "\n\n");
-	table_init(&t, c, heads, ARRAY_LEN(heads));
-	cJSON_ArrayForEach(b, branches)
-	{
-		table_cell(&t, json_string(b, "xid"));
-		table_cell(&t, json_string(b, "branch"));
-		table_cell(&t, json_string(b, "resource"));
-		table_span(&t, json_count(b, "age_ms"));
-		table_cell(&t, bytes_of(orphan_words_of(b).name));
-		table_cell(&t,
-			   bytes_equal(json_string(b, "mode"), BYTES("AT"))
-				   ? BYTES("captured rows: treaty at resolve")
-				   : BYTES("prepared XA branch"));
-	}
-	table_print(&t);
+	print_table(c, columns, ARRAY_LEN(columns), branches, NULL);
 }
 
 /* What is open, and how much of it waits for an operator. */
@@ -261,17 +264,8 @@ static int print_unfinished(struct cli *c)
 
 int command_status(struct cli *c, const struct args *)
 {
-	int rc;
-	struct answer a;
-	struct url u;
+	int rc = show_path(c, "/api/v1/stats", print_status);
 
-	url_init(&u, c, "/api/v1/stats");
-	rc = ask(c, &u, NULL, &a);
-	if (rc == EXIT_OK && c->json)
-		answer_pass(c, &a);
-	else if (rc == EXIT_OK)
-		print_status(c, a.json);
-	answer_free(&a);
 	if (rc == EXIT_OK && !c->json)
 		rc = print_latencies(c);
 	if (rc == EXIT_OK && !c->json)

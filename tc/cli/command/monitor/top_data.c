@@ -275,26 +275,22 @@ void top_print_head(struct cli *c, const struct top_data *d)
 void top_print_rows(struct cli *c, const struct top_data *d, size_t from,
 		    size_t n, bool flat)
 {
-	static const char *const heads[] = { "XID",  "STATUS", "AGE",
-					     "NAME", "APP",    "NEXT",
-					     "BR",   "LOCKS",  "LAST ERROR" };
+	static const struct table_column columns[] = {
+		{ "XID", "xid", cell_text },
+		{ "STATUS", "status", cell_status },
+		{ "AGE", "age_ms", cell_span },
+		{ "NAME", "name", cell_text },
+		{ "APP", "application", cell_text },
+		{ "NEXT", NULL, cell_next },
+		{ "BR", "branch_count", cell_count },
+		{ "LOCKS", "lock_count", cell_count },
+		{ "LAST ERROR", "last_error", cell_text },
+	};
 	struct table t;
 
-	table_init(&t, c, heads, ARRAY_LEN(heads));
+	table_init_columns(&t, c, columns, ARRAY_LEN(columns));
 	t.flat = flat;
-	for (size_t i = from; i < d->n && i < from + n; i++) {
-		const cJSON *tx = d->rows[i];
-
-		table_cell(&t, json_string(tx, "xid"));
-		table_noted(&t, json_string(tx, "status"),
-			    bytes_of(terms_forced_end(tx)));
-		table_span(&t, json_count(tx, "age_ms"));
-		table_cell(&t, json_string(tx, "name"));
-		table_cell(&t, json_string(tx, "application"));
-		cell_next(&t, tx);
-		table_count(&t, json_count(tx, "branch_count"));
-		table_count(&t, json_count(tx, "lock_count"));
-		table_cell(&t, json_string(tx, "last_error"));
-	}
+	for (size_t i = from; i < d->n && i < from + n; i++)
+		table_add_row(&t, d->rows[i]);
 	table_print_transactions(&t);
 }

@@ -214,6 +214,14 @@ static struct bytes status_then_and_now(struct cli *c, const cJSON *result)
 	return buf_bytes(&text);
 }
 
+static void cell_xid(struct table *t, const cJSON *result, const char *member)
+{
+	struct bytes key = json_string(result, "business_key");
+
+	table_xid(t, json_string(result, member),
+		  key.len > 0 ? key : json_string(result, "name"));
+}
+
 static void print_result_rows(struct cli *c, const cJSON *page, bool dry_run)
 {
 	const char *const heads[] = { c->width > 0 ? "TRANSACTION" : "XID",
@@ -224,10 +232,7 @@ static void print_result_rows(struct cli *c, const cJSON *page, bool dry_run)
 	table_init(&t, c, heads, ARRAY_LEN(heads));
 	cJSON_ArrayForEach(r, json_member(page, "results"))
 	{
-		struct bytes key = json_string(r, "business_key");
-
-		table_xid(&t, json_string(r, "xid"),
-			  key.len > 0 ? key : json_string(r, "name"));
+		cell_xid(&t, r, "xid");
 		table_cell(&t, dry_run && is_outcome(r, "done")
 				       ? BYTES("would be done")
 				       : json_string(r, "outcome"));
@@ -459,7 +464,11 @@ static void print_applications_matched(struct cli *c, const cJSON *job)
 
 static int print_selection(struct cli_job *job)
 {
-	static const char *const heads[] = { "XID", "STATUS", "NAME" };
+	static const struct table_column columns[] = {
+		{ "XID", "xid", cell_xid },
+		{ "STATUS", "status", cell_text },
+		{ "NAME", "name", cell_text },
+	};
 	uint64_t matched = job_count(job, "matched");
 	struct cli *c = job->cli;
 	struct answer a;
@@ -468,16 +477,9 @@ static int print_selection(struct cli_job *job)
 	int rc = request_results(job, NULL, NULL,
 				 matched > ROWS_SHOWN ? "20" : "100", &a);
 
-	table_init(&t, c, heads, ARRAY_LEN(heads));
+	table_init_columns(&t, c, columns, ARRAY_LEN(columns));
 	cJSON_ArrayForEach(r, json_member(a.json, "results"))
-	{
-		struct bytes key = json_string(r, "business_key");
-
-		table_xid(&t, json_string(r, "xid"),
-			  key.len > 0 ? key : json_string(r, "name"));
-		table_cell(&t, json_string(r, "status"));
-		table_cell(&t, json_string(r, "name"));
-	}
+		table_add_row(&t, r);
 	answer_free(&a);
 	if (rc != EXIT_OK)
 		return rc;
@@ -585,38 +587,28 @@ int job_run_all(struct order *o, const struct filter *filter)
 
 static void print_jobs(struct cli *c, const cJSON *answer)
 {
-	static const char *const heads[] = { "ID",      "STARTED", "ACTION",
-					     "STATE",   "MATCHED", "DONE",
-					     "REFUSED", "ACTOR",   "REASON" };
-	const cJSON *jobs = json_member(answer, "jobs"), *job;
-	struct table t;
+	static const struct table_column columns[] = {
+		{ "ID", "id", cell_text },
+		{ "STARTED", "created", cell_text },
+		{ "ACTION", "action", cell_text },
+		{ "STATE", "state", cell_text },
+		{ "MATCHED", "matched", cell_count },
+		{ "DONE", "done", cell_count },
+		{ "REFUSED", "refused", cell_count },
+		{ "ACTOR", "actor", cell_text },
+		{ "REASON", "reason", cell_text },
+	};
+	const cJSON *jobs = json_member(answer, "jobs");
 
-	if (cJSON_GetArraySize(jobs) == 0) {
+	if (cJSON_GetArraySize(jobs) == 0)
 		buf_put_text(&c->out, "no jobs\n");
-		return;
-	}
-	table_init(&t, c, heads, ARRAY_LEN(heads));
-	cJSON_ArrayForEach(job, jobs)
-	{
-		table_cell(&t, json_string(job, "id"));
-		table_cell(&t, json_string(job, "created"));
-		table_cell(&t, json_string(job, "action"));
-		table_cell(&t, json_string(job, "state"));
-		table_count(&t, json_count(job, "matched"));
-		table_count(&t, json_count(job, "done"));
-		table_count(&t, json_count(job, "refused"));
-		table_cell(&t, json_string(job, "actor"));
-		table_cell(&t, json_string(job, "reason"));
-	}
-	table_print(&t);
+	else
+		print_table(c, columns, ARRAY_LEN(columns), jobs, NULL);
 }
 
 int command_job_list(struct cli *c, const struct args *)
 {
-	struct url u;
-
-	url_init(&u, c, "/api/v1/jobs");
-	return show_answer(c, &u, print_jobs);
+	return show_path(c, "/api/v1/jobs", print_jobs);
 }
 
 static void print_job(struct cli_job *job)

@@ -23,9 +23,8 @@
 struct listing {
 	const char *path;
 	const char *what;
-	const char *const *heads;
-	size_t columns;
-	void (*add)(struct table *t, const cJSON *tx);
+	const struct table_column *columns;
+	size_t n_columns;
 };
 
 struct list {
@@ -45,84 +44,82 @@ struct list {
 	struct progress bar; /* of --all */
 };
 
-static void cell_age(struct table *t, const cJSON *tx)
-{
-	if (json_is_null(tx, "age_ms"))
-		table_cell(t, BYTES(""));
-	else
-		table_span(t, json_count(tx, "age_ms"));
-}
-
-static struct bytes error_of(const cJSON *tx)
-{
-	struct bytes error = json_string(tx, "last_error");
-
-	return error.len > 0 ? error : json_string(tx, "rollback_reason");
-}
-
 /* ---- columns ---- */
 
-static const char *const tx_heads[] = { "XID",       "STATUS",      "AGE",
-					"NEXT",      "BRANCHES",    "LOCKS",
-					"NAME",      "APPLICATION", "KEY",
-					"LAST ERROR" };
-
-static void add_tx(struct table *t, const cJSON *tx)
+static void cell_age(struct table *t, const cJSON *tx, const char *member)
 {
-	cell_age(t, tx);
-	cell_next(t, tx);
-	table_count(t, json_count(tx, "branch_count"));
-	table_count(t, json_count(tx, "lock_count"));
-	table_cell(t, json_string(tx, "name"));
-	table_cell(t, json_string(tx, "application"));
-	table_cell(t, json_string(tx, "business_key"));
-	table_cell(t, error_of(tx));
+	if (json_is_null(tx, member))
+		table_cell(t, BYTES(""));
+	else
+		cell_span(t, tx, member);
 }
 
-static const char *const message_heads[] = {
-	"XID",  "STATUS",      "AGE", "NEXT",      "DELIVERIES",
-	"NAME", "APPLICATION", "KEY", "LAST ERROR"
+static void cell_error(struct table *t, const cJSON *tx, const char *member)
+{
+	cell_text(t, tx,
+		  json_string(tx, member).len > 0 ? member : "rollback_reason");
+}
+
+/* The archive knows the name only, which is the machine's. */
+static void cell_machine(struct table *t, const cJSON *tx, const char *member)
+{
+	cell_text(t, tx, json_string(tx, member).len > 0 ? member : "name");
+}
+
+static void cell_saga_error(struct table *t, const cJSON *tx,
+			    const char *member)
+{
+	/* No error, but what it waits for. */
+	if (cJSON_IsObject(json_member(tx, "awaited")))
+		cell_text(t, tx, "why");
+	else
+		cell_error(t, tx, member);
+}
+
+static const struct table_column tx_columns[] = {
+	{ "XID", "xid", cell_text },
+	{ "STATUS", "status", cell_status },
+	{ "AGE", "age_ms", cell_age },
+	{ "NEXT", NULL, cell_next },
+	{ "BRANCHES", "branch_count", cell_count },
+	{ "LOCKS", "lock_count", cell_count },
+	{ "NAME", "name", cell_text },
+	{ "APPLICATION", "application", cell_text },
+	{ "KEY", "business_key", cell_text },
+	{ "LAST ERROR", "last_error", cell_error },
 };
 
-static void add_message(struct table *t, const cJSON *tx)
-{
-	cell_age(t, tx);
-	cell_next(t, tx);
-	table_count(t, json_count(tx, "branch_count"));
-	table_cell(t, json_string(tx, "name"));
-	table_cell(t, json_string(tx, "application"));
-	table_cell(t, json_string(tx, "business_key"));
-	table_cell(t, error_of(tx));
-}
+static const struct table_column message_columns[] = {
+	{ "XID", "xid", cell_text },
+	{ "STATUS", "status", cell_status },
+	{ "AGE", "age_ms", cell_age },
+	{ "NEXT", NULL, cell_next },
+	{ "DELIVERIES", "branch_count", cell_count },
+	{ "NAME", "name", cell_text },
+	{ "APPLICATION", "application", cell_text },
+	{ "KEY", "business_key", cell_text },
+	{ "LAST ERROR", "last_error", cell_error },
+};
 
-static const char *const saga_heads[] = { "XID",  "STATUS",    "AGE",
-					  "NEXT", "MACHINE",   "VERSION",
-					  "KEY",  "LAST ERROR" };
-
-static void add_saga(struct table *t, const cJSON *tx)
-{
-	struct bytes machine = json_string(tx, "machine");
-	bool waits = cJSON_IsObject(json_member(tx, "awaited"));
-
-	cell_age(t, tx);
-	cell_next(t, tx);
-	/* The archive knows the name only, which is the machine's. */
-	table_cell(t, machine.len ? machine : json_string(tx, "name"));
-	table_cell(t, json_string(tx, "version"));
-	table_cell(t, json_string(tx, "business_key"));
-	/* No error, but what it waits for. */
-	table_cell(t, waits ? json_string(tx, "why") : error_of(tx));
-}
+static const struct table_column saga_columns[] = {
+	{ "XID", "xid", cell_text },
+	{ "STATUS", "status", cell_status },
+	{ "AGE", "age_ms", cell_age },
+	{ "NEXT", NULL, cell_next },
+	{ "MACHINE", "machine", cell_machine },
+	{ "VERSION", "version", cell_text },
+	{ "KEY", "business_key", cell_text },
+	{ "LAST ERROR", "last_error", cell_saga_error },
+};
 
 static const struct listing transactions = { "/api/v1/transactions",
-					     "transactions", tx_heads,
-					     ARRAY_LEN(tx_heads), add_tx };
+					     "transactions", tx_columns,
+					     ARRAY_LEN(tx_columns) };
 static const struct listing messages = { "/api/v1/messages", "messages",
-					 message_heads,
-					 ARRAY_LEN(message_heads),
-					 add_message };
-static const struct listing sagas = { "/api/v1/sagas", "sagas", saga_heads,
-				      ARRAY_LEN(saga_heads), add_saga };
+					 message_columns,
+					 ARRAY_LEN(message_columns) };
+static const struct listing sagas = { "/api/v1/sagas", "sagas", saga_columns,
+				      ARRAY_LEN(saga_columns) };
 
 /* ---- rows ---- */
 
@@ -143,9 +140,7 @@ static void add_row(struct list *l, const cJSON *tx)
 		buf_put_char(&l->cli->out, '\n');
 		return;
 	}
-	table_cell(&l->table, json_string(tx, "xid"));
-	table_noted(&l->table, status, bytes_of(terms_forced_end(tx)));
-	l->of->add(&l->table, tx);
+	table_add_row(&l->table, tx);
 	if (json_flag(tx, "hung"))
 		table_row_paint(&l->table, PAINT_RED);
 	else if (is_retrying(status) || json_flag(tx, "stopped") ||
@@ -305,7 +300,7 @@ static int run(struct list *l)
 	int rc;
 
 	buf_init(&l->reach, &l->cli->arena.as_mem);
-	table_init(&l->table, l->cli, l->of->heads, l->of->columns);
+	table_init_columns(&l->table, l->cli, l->of->columns, l->of->n_columns);
 	rc = hung_first                     ? fetch_hung_first(l)
 	     : l->all                       ? fetch_all(l)
 	     : l->finished && !l->cli->json ? fetch_finished(l)

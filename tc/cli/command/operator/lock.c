@@ -10,38 +10,39 @@
  * treaty lock list, waits, release.
  */
 
+static void cell_mode(struct table *t, const cJSON *lock, const char *member)
+{
+	table_cell(t, json_flag(lock, member) ? BYTES("shared")
+					      : BYTES("exclusive"));
+}
+
+static enum paint lock_paint(const cJSON *lock)
+{
+	if (json_flag(lock, "hung"))
+		return PAINT_RED;
+	return json_count(lock, "waiters") > 0 ? PAINT_YELLOW : PAINT_PLAIN;
+}
+
 static void print_locks(struct cli *c, const cJSON *answer)
 {
-	static const char *const heads[] = { "RESOURCE", "KEY",    "HELD BY",
-					     "BRANCH",   "STATUS", "HELD FOR",
-					     "WAITERS",  "MODE" };
-	const cJSON *locks = json_member(answer, "locks"), *l;
-	struct table t;
+	static const struct table_column columns[] = {
+		{ "RESOURCE", "resource", cell_resource },
+		{ "KEY", "key", cell_text },
+		{ "HELD BY", "xid", cell_text },
+		{ "BRANCH", "branch", cell_text },
+		{ "STATUS", "status", cell_text },
+		{ "HELD FOR", "age_ms", cell_span },
+		{ "WAITERS", "waiters", cell_count },
+		{ "MODE", "shared", cell_mode },
+	};
+	const cJSON *locks = json_member(answer, "locks");
 
 	if (cJSON_GetArraySize(locks) == 0 && json_is_null(answer, "next")) {
 		if (!print_orphan_count(c, answer))
 			buf_put_text(&c->out, "no global locks\n");
 		return;
 	}
-	table_init(&t, c, heads, ARRAY_LEN(heads));
-	cJSON_ArrayForEach(l, locks)
-	{
-		table_noted(&t, json_string(l, "resource"),
-			    json_string(l, "database"));
-		table_cell(&t, json_string(l, "key"));
-		table_cell(&t, json_string(l, "xid"));
-		table_cell(&t, json_string(l, "branch"));
-		table_cell(&t, json_string(l, "status"));
-		table_span(&t, json_count(l, "age_ms"));
-		table_count(&t, json_count(l, "waiters"));
-		table_cell(&t, json_flag(l, "shared") ? BYTES("shared")
-						      : BYTES("exclusive"));
-		if (json_flag(l, "hung"))
-			table_row_paint(&t, PAINT_RED);
-		else if (json_count(l, "waiters") > 0)
-			table_row_paint(&t, PAINT_YELLOW);
-	}
-	table_print(&t);
+	print_table(c, columns, ARRAY_LEN(columns), locks, lock_paint);
 	print_next(c, answer, "after");
 	(void)print_orphan_count(c, answer);
 }
@@ -59,103 +60,82 @@ int command_lock_list(struct cli *c, const struct args *a)
 	return show_answer(c, &u, print_locks);
 }
 
-static void print_edges(struct cli *c, const cJSON *edges)
+/* The xid of the "waiter" or the "holder", with its label. */
+static void cell_party(struct table *t, const cJSON *wait, const char *member)
 {
-	static const char *const heads[] = { "WAITER",   "BLOCKED BY",
-					     "BLOCKER",  "RESOURCE",
-					     "KEY",      "WAITED",
-					     "TIME LEFT" };
-	const cJSON *e;
-	struct table t;
+	const bool waits = strcmp(member, "waiter") == 0;
 
-	table_init(&t, c, heads, ARRAY_LEN(heads));
-	cJSON_ArrayForEach(e, edges)
-	{
-		table_xid(&t, json_string(e, "waiter"),
-			  json_string(e, "waiter_label"));
-		table_xid(&t, json_string(e, "holder"),
-			  json_string(e, "holder_label"));
-		table_cell(&t, !json_flag(e, "held") ? BYTES("earlier waiter")
-			       : json_count(e, "holders") > 1
-				       ? BYTES("shared holder")
-				       : BYTES("holder"));
-		table_noted(&t, json_string(e, "resource"),
-			    json_string(e, "database"));
-		table_cell(&t, json_string(e, "key"));
-		table_span(&t, json_count(e, "waited_ms"));
-		table_span(&t, json_count(e, "left_ms"));
-	}
-	table_print(&t);
+	table_xid(t, json_string(wait, member),
+		  json_string(wait, waits ? "waiter_label" : "holder_label"));
 }
 
-static void print_sessions(struct cli *c, const cJSON *sessions)
+static void cell_blocker(struct table *t, const cJSON *edge, const char *)
 {
-	static const char *const heads[] = {
-		"PID",      "USER",  "APPLICATION", "TRANSACTION", "BLOCKED BY",
-		"RESOURCE", "TABLE", "WAITED",      "ROW"
-	};
-	const cJSON *s;
-	struct table t;
-
-	table_init(&t, c, heads, ARRAY_LEN(heads));
-	cJSON_ArrayForEach(s, sessions)
-	{
-		table_count(&t, json_count(s, "pid"));
-		table_cell(&t, json_string(s, "user"));
-		table_cell(&t, json_string(s, "application"));
-		table_cell(&t, json_flag(s, "global") ? BYTES("global")
-						      : BYTES("local"));
-		table_xid(&t, json_string(s, "holder"),
-			  json_string(s, "holder_label"));
-		table_noted(&t, json_string(s, "resource"),
-			    json_string(s, "database"));
-		table_cell(&t, json_string(s, "table"));
-		table_span(&t, json_count(s, "waited_ms"));
-		table_cell(&t, json_string(s, "key"));
-	}
-	table_print(&t);
+	table_cell(t, !json_flag(edge, "held") ? BYTES("earlier waiter")
+		      : json_count(edge, "holders") > 1 ? BYTES("shared holder")
+							: BYTES("holder"));
 }
 
-static void print_blocked(struct cli *c, const cJSON *blocked)
+static void cell_scope(struct table *t, const cJSON *session,
+		       const char *member)
 {
-	static const char *const heads[] = { "WAITER",     "SESSION",
-					     "BLOCKED BY", "ITS SESSION",
-					     "RESOURCE",   "TABLE",
-					     "WAITED" };
-	const cJSON *b;
-	struct table t;
-
-	table_init(&t, c, heads, ARRAY_LEN(heads));
-	cJSON_ArrayForEach(b, blocked)
-	{
-		struct buf holder;
-
-		buf_init(&holder, &c->arena.as_mem);
-		buf_printf(&holder, "%llu%s",
-			   (unsigned long long)json_count(b, "holder_session"),
-			   json_flag(b, "holder_idle") ? " (idle)" : "");
-		table_xid(&t, json_string(b, "waiter"),
-			  json_string(b, "waiter_label"));
-		table_count(&t, json_count(b, "session"));
-		table_xid(&t, json_string(b, "holder"),
-			  json_string(b, "holder_label"));
-		table_cell(&t, buf_bytes(&holder));
-		table_noted(&t, json_string(b, "resource"),
-			    json_string(b, "database"));
-		table_cell(&t, json_string(b, "table"));
-		table_span(&t, json_count(b, "waited_ms"));
-	}
-	table_print(&t);
+	table_cell(t, json_flag(session, member) ? BYTES("global")
+						 : BYTES("local"));
 }
+
+static void cell_holder_session(struct table *t, const cJSON *wait,
+				const char *member)
+{
+	struct buf text;
+
+	buf_init(&text, &t->cli->arena.as_mem);
+	buf_printf(&text, "%llu%s",
+		   (unsigned long long)json_count(wait, member),
+		   json_flag(wait, "holder_idle") ? " (idle)" : "");
+	table_cell(t, buf_bytes(&text));
+}
+
+static const struct table_column edges[] = {
+	{ "WAITER", "waiter", cell_party },
+	{ "BLOCKED BY", "holder", cell_party },
+	{ "BLOCKER", NULL, cell_blocker },
+	{ "RESOURCE", "resource", cell_resource },
+	{ "KEY", "key", cell_text },
+	{ "WAITED", "waited_ms", cell_span },
+	{ "TIME LEFT", "left_ms", cell_span },
+};
+
+static const struct table_column sessions[] = {
+	{ "PID", "pid", cell_count },
+	{ "USER", "user", cell_text },
+	{ "APPLICATION", "application", cell_text },
+	{ "TRANSACTION", "global", cell_scope },
+	{ "BLOCKED BY", "holder", cell_party },
+	{ "RESOURCE", "resource", cell_resource },
+	{ "TABLE", "table", cell_text },
+	{ "WAITED", "waited_ms", cell_span },
+	{ "ROW", "key", cell_text },
+};
+
+static const struct table_column blocked[] = {
+	{ "WAITER", "waiter", cell_party },
+	{ "SESSION", "session", cell_count },
+	{ "BLOCKED BY", "holder", cell_party },
+	{ "ITS SESSION", "holder_session", cell_holder_session },
+	{ "RESOURCE", "resource", cell_resource },
+	{ "TABLE", "table", cell_text },
+	{ "WAITED", "waited_ms", cell_span },
+};
 
 static void print_waits(struct cli *c, const cJSON *answer)
 {
 	static const struct {
 		const char *member;
-		void (*print)(struct cli *c, const cJSON *rows);
-	} tables[] = { { "edges", print_edges },
-		       { "sessions", print_sessions },
-		       { "blocked", print_blocked } };
+		const struct table_column *columns;
+		size_t n;
+	} tables[] = { { "edges", edges, ARRAY_LEN(edges) },
+		       { "sessions", sessions, ARRAY_LEN(sessions) },
+		       { "blocked", blocked, ARRAY_LEN(blocked) } };
 	bool has_waits = false;
 
 	for (size_t i = 0; i < ARRAY_LEN(tables); i++) {
@@ -165,7 +145,7 @@ static void print_waits(struct cli *c, const cJSON *answer)
 			continue;
 		if (has_waits)
 			buf_put_char(&c->out, '\n');
-		tables[i].print(c, rows);
+		print_table(c, tables[i].columns, tables[i].n, rows, NULL);
 		has_waits = true;
 	}
 	if (!print_unwatched(c, answer) && !has_waits)
@@ -176,10 +156,7 @@ static void print_waits(struct cli *c, const cJSON *answer)
 
 int command_lock_waits(struct cli *c, const struct args *)
 {
-	struct url u;
-
-	url_init(&u, c, "/api/v1/waits");
-	return show_answer(c, &u, print_waits);
+	return show_path(c, "/api/v1/waits", print_waits);
 }
 
 int command_lock_release(struct cli *c, const struct args *a)

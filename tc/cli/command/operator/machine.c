@@ -9,42 +9,25 @@
  * treaty machine list, show, put, drop.
  */
 
-static void print_machines(struct cli *c, const cJSON *machines)
+static void print_machines(struct cli *c, const cJSON *answer)
 {
-	static const char *const heads[] = { "NAME", "VERSION", "ACTIVE SAGAS",
-					     "DEPLOYED" };
-	const cJSON *m;
-	struct table t;
+	static const struct table_column columns[] = {
+		{ "NAME", "name", cell_text },
+		{ "VERSION", "version", cell_text },
+		{ "ACTIVE SAGAS", "runs", cell_count },
+		{ "DEPLOYED", "added_at", cell_text },
+	};
+	const cJSON *machines = json_member(answer, "machines");
 
-	if (cJSON_GetArraySize(machines) == 0) {
+	if (cJSON_GetArraySize(machines) == 0)
 		buf_put_text(&c->out, "no state machines\n");
-		return;
-	}
-	table_init(&t, c, heads, ARRAY_LEN(heads));
-	cJSON_ArrayForEach(m, machines)
-	{
-		table_cell(&t, json_string(m, "name"));
-		table_cell(&t, json_string(m, "version"));
-		table_count(&t, json_count(m, "runs"));
-		table_cell(&t, json_string(m, "added_at"));
-	}
-	table_print(&t);
+	else
+		print_table(c, columns, ARRAY_LEN(columns), machines, NULL);
 }
 
 int command_machine_list(struct cli *c, const struct args *)
 {
-	int rc;
-	struct answer answer;
-	struct url u;
-
-	url_init(&u, c, "/api/v1/machines");
-	rc = ask(c, &u, NULL, &answer);
-	if (rc == EXIT_OK && c->json)
-		answer_pass(c, &answer);
-	else if (rc == EXIT_OK)
-		print_machines(c, json_member(answer.json, "machines"));
-	answer_free(&answer);
-	return rc;
+	return show_path(c, "/api/v1/machines", print_machines);
 }
 
 /* cJSON indents by tabs, which put_safe() would escape; what stands in texts is
@@ -67,9 +50,9 @@ static void print_line(struct cli *c, struct bytes line)
 }
 
 /* The document alone, so that it can be put again. */
-static void print_document(struct cli *c, const cJSON *document)
+static void print_document(struct cli *c, const cJSON *machine)
 {
-	char *text = cJSON_Print(document);
+	char *text = cJSON_Print(json_member(machine, "document"));
 
 	if (!text)
 		c->out.error = E_NOMEM;
@@ -87,20 +70,12 @@ static void print_document(struct cli *c, const cJSON *document)
 
 int command_machine_show(struct cli *c, const struct args *a)
 {
-	int rc;
-	struct answer answer;
 	struct url u;
 
 	url_init(&u, c, "/api/v1/machines");
 	url_segment(&u, a->words[0]);
 	url_param(&u, "version", args_text(a, "version"));
-	rc = ask(c, &u, NULL, &answer);
-	if (rc == EXIT_OK && c->json)
-		answer_pass(c, &answer);
-	else if (rc == EXIT_OK)
-		print_document(c, json_member(answer.json, "document"));
-	answer_free(&answer);
-	return rc;
+	return show_answer(c, &u, print_document);
 }
 
 static void say(struct cli *c, const cJSON *machine, const char *what)
@@ -111,10 +86,16 @@ static void say(struct cli *c, const cJSON *machine, const char *what)
 	buf_put_text(&c->out, what);
 }
 
+static void print_deployed(struct cli *c, const cJSON *machine)
+{
+	say(c, machine,
+	    json_flag(machine, "existed") ? " was already deployed\n"
+					  : " deployed\n");
+}
+
 int command_machine_put(struct cli *c, const struct args *a)
 {
 	int rc;
-	struct answer answer;
 	struct buf body;
 	struct url u;
 
@@ -123,23 +104,17 @@ int command_machine_put(struct cli *c, const struct args *a)
 	if (rc != EXIT_OK)
 		return rc;
 	url_init(&u, c, "/api/v1/machines");
-	rc = ask(c, &u, &body, &answer);
-	if (rc == EXIT_OK && c->json)
-		answer_pass(c, &answer);
-	else if (rc == EXIT_OK)
-		say(c, answer.json,
-		    json_flag(answer.json, "existed")
-			    ? " was already deployed\n"
-			    : " deployed\n");
-	answer_free(&answer);
-	return rc;
+	return show_result(c, &u, &body, print_deployed);
+}
+
+static void print_deleted(struct cli *c, const cJSON *machine)
+{
+	say(c, machine, " deleted\n");
 }
 
 int command_machine_drop(struct cli *c, const struct args *a)
 {
 	const char *version = args_text(a, "version");
-	int rc;
-	struct answer answer;
 	struct url u;
 
 	if (!version) {
@@ -150,11 +125,5 @@ int command_machine_drop(struct cli *c, const struct args *a)
 	url_segment(&u, a->words[0]);
 	url_param(&u, "version", version);
 	u.drop = true;
-	rc = ask(c, &u, NULL, &answer);
-	if (rc == EXIT_OK && c->json)
-		answer_pass(c, &answer);
-	else if (rc == EXIT_OK)
-		say(c, answer.json, " deleted\n");
-	answer_free(&answer);
-	return rc;
+	return show_answer(c, &u, print_deleted);
 }

@@ -12,26 +12,22 @@
 
 static void print_letters(struct cli *c, const cJSON *answer)
 {
-	static const char *const heads[] = { "XID",         "BRANCH",
-					     "DESTINATION", "TOPIC",
-					     "NAME",        "ATTEMPTS",
-					     "LAST ERROR" };
+	static const struct table_column columns[] = {
+		{ "XID", "xid", cell_text },
+		{ "BRANCH", "branch", cell_text },
+		{ "DESTINATION", "resource", cell_text },
+		{ "TOPIC", "topic", cell_text },
+		{ "NAME", "name", cell_text },
+		{ "ATTEMPTS", "attempts", cell_count },
+		{ "LAST ERROR", "last_error", cell_text },
+	};
 	const cJSON *letters = json_member(answer, "dead_letters"), *l;
 	struct table t;
 
 	if (cJSON_GetArraySize(letters) == 0)
 		buf_put_text(&c->out, "no dead letters\n");
-	table_init(&t, c, heads, ARRAY_LEN(heads));
-	cJSON_ArrayForEach(l, letters)
-	{
-		table_cell(&t, json_string(l, "xid"));
-		table_cell(&t, json_string(l, "branch"));
-		table_cell(&t, json_string(l, "resource"));
-		table_cell(&t, json_string(l, "topic"));
-		table_cell(&t, json_string(l, "name"));
-		table_count(&t, json_count(l, "attempts"));
-		table_cell(&t, json_string(l, "last_error"));
-	}
+	table_init_columns(&t, c, columns, ARRAY_LEN(columns));
+	cJSON_ArrayForEach(l, letters) table_add_row(&t, l);
 	if (t.n_cells > 0)
 		table_print_transactions(&t);
 	print_next(c, answer, "after");
@@ -39,20 +35,12 @@ static void print_letters(struct cli *c, const cJSON *answer)
 
 int command_message_dead(struct cli *c, const struct args *a)
 {
-	int rc;
-	struct answer answer;
 	struct url u;
 
 	url_init(&u, c, "/api/v1/dead-letters");
 	url_param(&u, "after", args_text(a, "after"));
 	url_param(&u, "limit", args_text(a, "limit"));
-	rc = ask(c, &u, NULL, &answer);
-	if (rc == EXIT_OK && c->json)
-		answer_pass(c, &answer);
-	else if (rc == EXIT_OK)
-		print_letters(c, answer.json);
-	answer_free(&answer);
-	return rc;
+	return show_answer(c, &u, print_letters);
 }
 
 int command_message_cancel(struct cli *c, const struct args *a)

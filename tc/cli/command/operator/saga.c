@@ -38,7 +38,7 @@ static void cell_task(struct table *t, const cJSON *entry, const char *member)
 }
 
 /* The step's name, and the argument that a saga's code gave it. */
-static void cell_state(struct table *t, const cJSON *entry)
+static void cell_state(struct table *t, const cJSON *entry, const char *)
 {
 	const cJSON *argument = json_member(entry, "argument");
 	char *json = argument ? cJSON_PrintUnformatted(argument) : NULL;
@@ -52,7 +52,7 @@ static void cell_state(struct table *t, const cJSON *entry)
 	table_cell(t, buf_bytes(&text));
 }
 
-static void cell_error(struct table *t, const cJSON *entry)
+static void cell_error(struct table *t, const cJSON *entry, const char *)
 {
 	struct bytes error = json_string(entry, "error");
 	struct bytes message = json_string(entry, "message");
@@ -68,26 +68,19 @@ static void cell_error(struct table *t, const cJSON *entry)
 
 static void print_path(struct cli *c, const cJSON *path)
 {
-	static const char *const heads[] = { "TASK",        "STATE",
-					     "COMPENSATES", "STATUS",
-					     "ATTEMPTS",    "ERROR" };
-	const cJSON *entry;
-	struct table t;
+	static const struct table_column columns[] = {
+		{ "TASK", "task", cell_task },
+		{ "STATE", NULL, cell_state },
+		{ "COMPENSATES", "of", cell_task },
+		{ "STATUS", "is", cell_text },
+		{ "ATTEMPTS", "attempts", cell_task },
+		{ "ERROR", NULL, cell_error },
+	};
 
 	if (cJSON_GetArraySize(path) == 0)
 		return;
-	table_init(&t, c, heads, ARRAY_LEN(heads));
-	cJSON_ArrayForEach(entry, path)
-	{
-		cell_task(&t, entry, "task");
-		cell_state(&t, entry);
-		cell_task(&t, entry, "of");
-		table_cell(&t, json_string(entry, "is"));
-		cell_task(&t, entry, "attempts");
-		cell_error(&t, entry);
-	}
 	buf_put_char(&c->out, '\n');
-	table_print(&t);
+	print_table(c, columns, ARRAY_LEN(columns), path, NULL);
 }
 
 static void advise_answer(struct cli *c, const cJSON *tx)
@@ -315,32 +308,21 @@ static int make_body(struct cli *c, const struct args *a, struct buf *body)
 	return rc;
 }
 
-static int start(struct cli *c, const struct buf *body)
+static void print_started(struct cli *c, const cJSON *saga)
 {
-	struct answer a;
-	struct url u;
-	int rc;
-
-	url_init(&u, c, "/api/v1/sagas");
-	rc = ask(c, &u, body, &a);
-	if (rc == EXIT_OK && c->json) {
-		answer_pass(c, &a);
-	} else if (rc == EXIT_OK) {
-		put_safe(&c->out, json_string(a.json, "xid"));
-		buf_put_text(&c->out, json_flag(a.json, "existed")
-					      ? " was already started, now "
-					      : " started, now ");
-		put_safe(&c->out, json_string(a.json, "status"));
-		buf_put_char(&c->out, '\n');
-	}
-	answer_free(&a);
-	return rc;
+	put_safe(&c->out, json_string(saga, "xid"));
+	buf_put_text(&c->out, json_flag(saga, "existed")
+				      ? " was already started, now "
+				      : " started, now ");
+	put_safe(&c->out, json_string(saga, "status"));
+	buf_put_char(&c->out, '\n');
 }
 
 int command_saga_start(struct cli *c, const struct args *a)
 {
-	int rc;
 	struct buf body;
+	struct url u;
+	int rc;
 
 	if ((a->n_words == 1) == (args_text(a, "definition") != NULL)) {
 		complain("pass either a MACHINE or --definition FILE; see "
@@ -349,7 +331,8 @@ int command_saga_start(struct cli *c, const struct args *a)
 	}
 	buf_init(&body, &c->arena.as_mem);
 	rc = make_body(c, a, &body);
-	return rc == EXIT_OK ? start(c, &body) : rc;
+	url_init(&u, c, "/api/v1/sagas");
+	return rc == EXIT_OK ? show_result(c, &u, &body, print_started) : rc;
 }
 
 /* ---- forward, compensate, skip ---- */

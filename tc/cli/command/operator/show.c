@@ -145,7 +145,7 @@ void print_head(struct cli *c, const cJSON *tx)
 	field(c, "reason", tx, "rollback_reason");
 }
 
-void cell_next(struct table *t, const cJSON *tx)
+void cell_next(struct table *t, const cJSON *tx, const char *)
 {
 	struct bytes next = json_string(tx, "next_due");
 	struct buf text;
@@ -165,18 +165,14 @@ void cell_next(struct table *t, const cJSON *tx)
 
 /* ---- branches ---- */
 
-static void cell_due(struct table *t, const cJSON *branch)
+static void cell_due(struct table *t, const cJSON *branch, const char *member)
 {
-	struct buf text;
-
-	buf_init(&text, &t->cli->arena.as_mem);
 	if (json_flag(branch, "in_flight"))
-		buf_put_text(&text, "in flight");
-	else if (json_is_null(branch, "next_due_ms"))
-		buf_put_char(&text, '-');
+		table_cell(t, BYTES("in flight"));
+	else if (json_is_null(branch, member))
+		table_cell(t, BYTES("-"));
 	else
-		put_span(&text, json_count(branch, "next_due_ms"));
-	table_cell(t, buf_bytes(&text));
+		cell_span(t, branch, member);
 }
 
 /* What its participant is told: with it one knows whose order it is. */
@@ -268,53 +264,41 @@ static void print_sql(struct cli *c, const cJSON *branch)
 			   omitted == 1 ? "" : "s");
 }
 
+static enum paint branch_paint(const cJSON *branch)
+{
+	return has_difference(branch) ? PAINT_RED : PAINT_PLAIN;
+}
+
 static void print_branches(struct cli *c, const cJSON *branches)
 {
-	static const char *const heads[] = { "BRANCH",      "MODE",
-					     "STATUS",      "RESOURCE",
-					     "APPLICATION", "ATTEMPTS",
-					     "NEXT",        "LAST ERROR" };
+	static const struct table_column columns[] = {
+		{ "BRANCH", "id", cell_text },
+		{ "MODE", "mode", cell_text },
+		{ "STATUS", "status", cell_text },
+		{ "RESOURCE", "resource", cell_text },
+		{ "APPLICATION", "application", cell_text },
+		{ "ATTEMPTS", "attempts", cell_count },
+		{ "NEXT", "next_due_ms", cell_due },
+		{ "LAST ERROR", "last_error", cell_text },
+	};
 	const cJSON *branch;
-	struct table t;
 
 	if (cJSON_GetArraySize(branches) == 0)
 		return;
-	table_init(&t, c, heads, ARRAY_LEN(heads));
-	cJSON_ArrayForEach(branch, branches)
-	{
-		table_cell(&t, json_string(branch, "id"));
-		table_cell(&t, json_string(branch, "mode"));
-		table_cell(&t, json_string(branch, "status"));
-		table_cell(&t, json_string(branch, "resource"));
-		table_cell(&t, json_string(branch, "application"));
-		table_count(&t, json_count(branch, "attempts"));
-		cell_due(&t, branch);
-		table_cell(&t, json_string(branch, "last_error"));
-		if (has_difference(branch))
-			table_row_paint(&t, PAINT_RED);
-	}
 	buf_put_char(&c->out, '\n');
-	table_print(&t);
+	print_table(c, columns, ARRAY_LEN(columns), branches, branch_paint);
 	cJSON_ArrayForEach(branch, branches) print_about(c, branch);
 	cJSON_ArrayForEach(branch, branches) print_sql(c, branch);
 }
 
 static void print_locks(struct cli *c, const cJSON *branch)
 {
-	const cJSON *keys = json_member(branch, "lock_keys"), *key;
-	const char *between = " ";
-
-	if (cJSON_GetArraySize(keys) == 0)
+	if (cJSON_GetArraySize(json_member(branch, "lock_keys")) == 0)
 		return;
 	buf_put_text(&c->out, "\nbranch ");
 	put_safe(&c->out, json_string(branch, "id"));
-	buf_put_text(&c->out, " locks:");
-	cJSON_ArrayForEach(key, keys)
-	{
-		buf_put_text(&c->out, between);
-		put_safe(&c->out, bytes_of(cJSON_GetStringValue(key)));
-		between = ", ";
-	}
+	buf_put_text(&c->out, " locks: ");
+	put_safe(&c->out, json_joined(c, branch, "lock_keys", ", "));
 	buf_put_char(&c->out, '\n');
 }
 
@@ -892,7 +876,7 @@ static int show_undo(struct cli *c, const struct answer *answer,
 }
 
 int show_one(struct cli *c, const struct args *a, const char *path,
-	     void (*print)(struct cli *c, const cJSON *tx))
+	     print_fn *print)
 {
 	const struct undo_options undo = args_has(a, "undo")
 						 ? undo_options_of(a)

@@ -11,14 +11,14 @@
 
 /* The whole command. `path` stands in front of the id, which is its argument. */
 int show_one(struct cli *c, const struct args *a, const char *path,
-	     void (*print)(struct cli *c, const cJSON *tx));
+	     print_fn *print);
 
 /* All of it: branches, dirty rows, history, and what helps. */
 void print_transaction(struct cli *c, const cJSON *tx);
 /* Parts of a transaction, as /api/v1/transactions/{xid} gives it. */
 void print_head(struct cli *c, const cJSON *tx);
 /* What is due next, and in how long: "7m10s" for an attempt, "rollback 59s". */
-void cell_next(struct table *t, const cJSON *tx);
+cell_fn cell_next;
 void print_unconfirmed(struct cli *c, const cJSON *list);
 void print_history(struct cli *c, const cJSON *history);
 /* "    treaty COMMAND XID", to be copied. */

@@ -9,36 +9,34 @@
  * treaty topic list, subscribe, unsubscribe.
  */
 
-static void print_subscribers(struct cli *c, const cJSON *subscribers)
+static void cell_destination(struct table *t, const cJSON *subscriber,
+			     const char *)
 {
-	static const char *const heads[] = { "TOPIC", "SUBSCRIBER",
-					     "DESTINATION" };
-	const cJSON *s;
-	struct table t;
+	const cJSON *participant = json_member(subscriber, "participant");
 
-	if (cJSON_GetArraySize(subscribers) == 0) {
+	if (cJSON_IsString(json_member(participant, "commit")))
+		cell_text(t, participant, "commit");
+	else
+		cell_text(t, subscriber, "resource");
+}
+
+static void print_subscribers(struct cli *c, const cJSON *answer)
+{
+	static const struct table_column columns[] = {
+		{ "TOPIC", "topic", cell_text },
+		{ "SUBSCRIBER", "subscriber", cell_text },
+		{ "DESTINATION", NULL, cell_destination },
+	};
+	const cJSON *subscribers = json_member(answer, "subscribers");
+
+	if (cJSON_GetArraySize(subscribers) == 0)
 		buf_put_text(&c->out, "no subscribers\n");
-		return;
-	}
-	table_init(&t, c, heads, ARRAY_LEN(heads));
-	cJSON_ArrayForEach(s, subscribers)
-	{
-		const cJSON *url =
-			json_member(json_member(s, "participant"), "commit");
-
-		table_cell(&t, json_string(s, "topic"));
-		table_cell(&t, json_string(s, "subscriber"));
-		table_cell(&t, cJSON_IsString(url)
-				       ? bytes_of(cJSON_GetStringValue(url))
-				       : json_string(s, "resource"));
-	}
-	table_print(&t);
+	else
+		print_table(c, columns, ARRAY_LEN(columns), subscribers, NULL);
 }
 
 int command_topic_list(struct cli *c, const struct args *a)
 {
-	int rc;
-	struct answer answer;
 	struct url u;
 
 	url_init(&u, c, "/api/v1/topics");
@@ -46,13 +44,7 @@ int command_topic_list(struct cli *c, const struct args *a)
 		url_segment(&u, a->words[0]);
 		url_segment(&u, "subscribers");
 	}
-	rc = ask(c, &u, NULL, &answer);
-	if (rc == EXIT_OK && c->json)
-		answer_pass(c, &answer);
-	else if (rc == EXIT_OK)
-		print_subscribers(c, json_member(answer.json, "subscribers"));
-	answer_free(&answer);
-	return rc;
+	return show_answer(c, &u, print_subscribers);
 }
 
 /* POST or DELETE it, and say what was done. */

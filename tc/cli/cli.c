@@ -223,7 +223,6 @@ static int run_group(struct cli *c, int argc, char **argv)
 static int run(struct cli *c, int argc, char **argv)
 {
 	const struct command *command;
-	struct buf both;
 
 	if (argc == 0) {
 		print_help(c, "");
@@ -240,9 +239,8 @@ static int run(struct cli *c, int argc, char **argv)
 	    !is_word(argc, argv, 1, "--help") && !is_word(argc, argv, 1, "-h"))
 		return run_command(c, find_command("agent run"), argc - 1,
 				   argv + 1);
-	buf_init(&both, &c->arena.as_mem);
-	buf_printf(&both, "%s %s", argv[0], argc > 1 ? argv[1] : "");
-	command = find_command(buf_text(&both));
+	command = find_command(
+		cli_format(c, "%s %s", argv[0], argc > 1 ? argv[1] : ""));
 	if (command)
 		return run_command(c, command, argc - 2, argv + 2);
 	command = find_command(argv[0]);
@@ -279,13 +277,16 @@ int cli_flush(struct cli *c)
 	return rc;
 }
 
-static int write_out(struct cli *c, int rc)
+const char *cli_format(struct cli *c, const char *fmt, ...)
 {
-	if (buf_error(&c->out) != OK) {
-		complain("out of memory; the output is incomplete");
-		rc = EXIT_FAILED;
-	}
-	return cli_flush(c) == EXIT_OK ? rc : EXIT_FAILED;
+	struct buf text;
+	va_list args;
+
+	buf_init(&text, &c->arena.as_mem);
+	va_start(args, fmt);
+	buf_vprintf(&text, fmt, args);
+	va_end(args);
+	return buf_text(&text);
 }
 
 int cli_main(int argc, char **argv)
@@ -293,13 +294,15 @@ int cli_main(int argc, char **argv)
 	struct cli c = { .server = NULL };
 	int n, rc = EXIT_FAILED;
 
-	arena_init(&c.arena, &mem_heap, 0);
-	buf_init(&c.out, &mem_heap);
+	cli_mem_serve_cjson();
+	arena_init(&c.arena, &cli_mem, 0);
+	buf_init(&c.out, &cli_mem);
 	look_around(&c);
 	if (curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK) {
 		n = args_front(&c, argc - 1, argv + 1);
 		rc = n < 0 ? EXIT_USAGE : run(&c, argc - 1 - n, argv + 1 + n);
-		rc = write_out(&c, rc);
+		if (cli_flush(&c) != EXIT_OK)
+			rc = EXIT_FAILED;
 		curl_global_cleanup();
 	}
 	buf_fini(&c.out);

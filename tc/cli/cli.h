@@ -14,6 +14,7 @@
 
 #include "base/arena.h"
 #include "base/buf.h"
+#include "tc/cli/memory.h"
 
 #define SERVER_DEFAULT "http://127.0.0.1:7091"
 
@@ -54,6 +55,9 @@ struct cli {
 
 /* Write out what is there so far. EXIT_OK, or EXIT_FAILED after complaining. */
 MUST_CHECK int cli_flush(struct cli *c);
+
+/* Formats a text in the arena. */
+const char *cli_format(struct cli *c, const char *fmt, ...) PRINTF_LIKE(2, 3);
 
 /* The whole program. */
 int cli_main(int argc, char **argv);

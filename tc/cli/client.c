@@ -102,10 +102,9 @@ static struct curl_slist *with(struct curl_slist *list, const char *name,
 	struct curl_slist *more;
 	struct buf line;
 
-	buf_init(&line, &mem_heap);
+	buf_init(&line, &cli_mem);
 	buf_printf(&line, "%s: %s", name, value);
-	more = buf_error(&line) == OK ? curl_slist_append(list, buf_text(&line))
-				      : NULL;
+	more = curl_slist_append(list, buf_text(&line));
 	if (line.len > 0)
 		memset(line.data, 0, line.len); /* it may be a secret */
 	buf_fini(&line);
@@ -382,12 +381,8 @@ int ask(struct cli *c, struct url *u, const struct buf *body,
 	CURLcode rc;
 
 	*out = (struct answer){ .status = 0 };
-	buf_init(&out->body, &mem_heap);
+	buf_init(&out->body, &cli_mem);
 	out->body.limit = ANSWER_MAX;
-	if (buf_error(&u->text) != OK || (body && buf_error(body) != OK)) {
-		complain("out of memory; nothing was sent");
-		return EXIT_FAILED;
-	}
 	held = changes(u, body) && interrupt_begin(c);
 	rc = perform(c, u, body, out);
 	if (rc != CURLE_OK && u->sink && out->status == 200)
@@ -455,10 +450,7 @@ void put_json_line(struct cli *c, const cJSON *value)
 {
 	char *text = cJSON_PrintUnformatted(value);
 
-	if (!text)
-		c->out.error = E_NOMEM;
-	else
-		buf_put_text(&c->out, text);
+	buf_put(&c->out, bytes_of(text));
 	buf_put_char(&c->out, '\n');
 	cJSON_free(text);
 }
@@ -487,8 +479,6 @@ struct bytes json_resource(struct cli *c, const cJSON *object)
 		buf_put(&text, database);
 		buf_put_char(&text, ')');
 	}
-	if (buf_error(&text) != OK)
-		c->out.error = E_NOMEM;
 	return buf_bytes(&text);
 }
 

@@ -201,8 +201,6 @@ static int filter_put_times(struct url *u, const char *since, const char *until)
 		else
 			instant_put(&value, range[i].ms);
 		url_param(u, range[i].name, buf_text(&value));
-		if (buf_error(&value) != OK)
-			u->text.error = E_NOMEM;
 		buf_fini(&value);
 	}
 	return EXIT_OK;

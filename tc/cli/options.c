@@ -83,7 +83,6 @@ static int set_own_option(struct cli *c, const struct args *a, struct option *o,
 {
 	bool repeated = o->value && strcmp(o->value, value) != 0;
 	bool selects = is_among(o->name, SELECTORS);
-	struct buf list;
 
 	if (selects && args_has(a, "dry-run") &&
 	    value[strspn(value, " \t\r\n")] == '\0') {
@@ -94,9 +93,7 @@ static int set_own_option(struct cli *c, const struct args *a, struct option *o,
 		return EXIT_USAGE;
 	}
 	if (repeated && o->is_list) {
-		buf_init(&list, &c->arena.as_mem);
-		buf_printf(&list, "%s,%s", o->value, value);
-		value = buf_text(&list);
+		value = cli_format(c, "%s,%s", o->value, value);
 	} else if (repeated && selects) {
 		complain(
 			"--%.*s is given twice, but takes one value; run %s once for each",

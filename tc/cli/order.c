@@ -95,7 +95,7 @@ int order_reason(struct order *o)
 		return EXIT_FAILED;
 	}
 	o->reason = arena_text(&o->cli->arena, bytes_of(line));
-	return o->reason ? EXIT_OK : EXIT_FAILED;
+	return EXIT_OK;
 }
 
 int order_confirm(struct order *o, const char *question)
@@ -132,8 +132,6 @@ static void put_body(struct order *o, struct buf *body)
 	}
 	buf_put(body, buf_bytes(&o->more));
 	buf_put_char(body, '}');
-	if (buf_error(&o->more) != OK)
-		body->error = buf_error(&o->more);
 }
 
 int order_ask(struct order *o, bool dry_run, struct answer *answer)
@@ -143,8 +141,6 @@ int order_ask(struct order *o, bool dry_run, struct answer *answer)
 
 	url_init(&u, o->cli, "/api/v1");
 	buf_put(&u.text, buf_bytes(&o->path));
-	if (buf_error(&o->path) != OK)
-		u.text.error = buf_error(&o->path);
 	url_param(&u, "dry_run", dry_run ? "1" : NULL);
 	u.dry = dry_run;
 	buf_init(&body, &o->cli->arena.as_mem);
@@ -250,14 +246,12 @@ static int carry_out(struct order *o)
 
 static int look_first(struct order *o)
 {
-	struct buf question;
 	int rc = preview(o);
 
 	if (rc != EXIT_OK || o->dry_run)
 		return rc;
-	buf_init(&question, &o->cli->arena.as_mem);
-	buf_printf(&question, "Proceed with %s?", o->command);
-	return order_confirm(o, buf_text(&question));
+	return order_confirm(
+		o, cli_format(o->cli, "Proceed with %s?", o->command));
 }
 
 int order_run(struct order *o)

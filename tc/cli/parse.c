@@ -34,26 +34,22 @@ static bool is_held(const cJSON *number, struct bytes text)
 }
 
 /* The tree has them in the order of the text. It is not deeper than cJSON takes. */
-static bool keep_numbers(cJSON *item, const char **at)
+static void keep_numbers(cJSON *item, const char **at)
 {
 	for (; item; item = item->next) {
 		struct bytes text;
 
-		if (!keep_numbers(item->child, at))
-			return false;
+		keep_numbers(item->child, at);
 		if (!cJSON_IsNumber(item))
 			continue;
 		text = next_number(at);
 		if (is_held(item, text))
 			continue;
 		item->valuestring = cJSON_malloc(text.len + 1);
-		if (!item->valuestring)
-			return false;
 		memcpy(item->valuestring, text.data, text.len);
 		item->valuestring[text.len] = '\0';
 		item->type = cJSON_Raw;
 	}
-	return true;
 }
 
 cJSON *parse_json(struct buf *text)
@@ -61,8 +57,6 @@ cJSON *parse_json(struct buf *text)
 	const char *at = buf_text(text);
 	cJSON *tree = cJSON_ParseWithOpts(at, NULL, true);
 
-	if (keep_numbers(tree, &at))
-		return tree;
-	cJSON_Delete(tree);
-	return NULL;
+	keep_numbers(tree, &at);
+	return tree;
 }

@@ -14,7 +14,7 @@
 
 #include <cJSON.h>
 
-/* One value, with nothing but blanks around it. NULL: it is none, or there is no memory. */
+/* One value, with nothing but blanks around it. NULL: it is none. */
 cJSON *parse_json(struct buf *text);
 
 #endif

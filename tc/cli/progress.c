@@ -25,7 +25,7 @@ static void draw(const struct progress *p, uint64_t now)
 	uint64_t done = p->done < p->total ? p->done : p->total;
 	struct buf text;
 
-	buf_init(&text, &mem_heap);
+	buf_init(&text, &cli_mem);
 	buf_printf(&text, "\r\033[K%s ", p->what);
 	if (p->total > 0) {
 		buf_put_char(&text, '[');

@@ -10,7 +10,7 @@ void complain(const char *fmt, ...)
 	struct buf text;
 	va_list args;
 
-	buf_init(&text, &mem_heap);
+	buf_init(&text, &cli_mem);
 	va_start(args, fmt);
 	buf_vprintf(&text, fmt, args);
 	va_end(args);

@@ -85,7 +85,7 @@ static int take(struct screen *s)
 	return 0;
 }
 
-static void give_back(void)
+void screen_give_back(void)
 {
 	if (!taken)
 		return;
@@ -99,7 +99,7 @@ static void give_back(void)
 int screen_open(struct screen *s, bool color)
 {
 	*s = (struct screen){ .color = color };
-	buf_init(&s->frame, &mem_heap);
+	buf_init(&s->frame, &cli_mem);
 	resized = paused = quit = 0;
 	if (take(s) == 0)
 		return EXIT_OK;
@@ -109,7 +109,7 @@ int screen_open(struct screen *s, bool color)
 
 void screen_close(struct screen *s)
 {
-	give_back();
+	screen_give_back();
 	buf_fini(&s->frame);
 }
 
@@ -117,7 +117,7 @@ void screen_close(struct screen *s)
 static void pause_here(struct screen *s)
 {
 	paused = 0;
-	give_back();
+	screen_give_back();
 	(void)raise(SIGTSTP);
 	if (take(s) != 0)
 		quit = 1;
@@ -169,8 +169,7 @@ void screen_show(struct screen *s)
 
 	buf_put_text(&s->frame, "\033[J");
 	frame = buf_bytes(&s->frame);
-	if (buf_error(&s->frame) == OK)
-		(void)fwrite(frame.data, 1, frame.len, stdout);
+	(void)fwrite(frame.data, 1, frame.len, stdout);
 	(void)fflush(stdout);
 	if (ferror(stdout))
 		quit = 1;

@@ -36,6 +36,8 @@ struct screen {
 MUST_CHECK int screen_open(struct screen *s, bool color);
 /* Give it back. Fine if it was not taken. */
 void screen_close(struct screen *s);
+/* Only restores the terminal, if a screen has it. Allocates nothing. */
+void screen_give_back(void);
 
 /* Begin a page; give it lines from top to bottom, each is cut at the edge; show
  * it. Lines behind the last row are dropped. */

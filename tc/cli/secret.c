@@ -12,22 +12,18 @@
 
 #include <sys/stat.h>
 
-/* One line, byte by byte: what stands behind it is for the next one. */
-static const char *read_line(struct cli *c, int fd)
+/* One line, byte by byte: what stands behind it is for the next one. `text` has
+ * room for SECRET_MAX bytes and a NUL. */
+static const char *read_line(int fd, char *text)
 {
-	char text[SECRET_MAX + 1], *copy;
 	size_t len = 0;
 	ssize_t n;
 
 	while ((n = read(fd, text + len, 1)) == 1 && text[len] != '\n')
 		if (++len == SECRET_MAX)
 			break;
-	if (n < 0 || (n == 0 && len == 0))
-		return NULL;
-	copy = arena_text(&c->arena,
-			  (struct bytes){ (const uint8_t *)text, len });
-	explicit_bzero(text, sizeof text);
-	return copy;
+	text[len] = '\0';
+	return n < 0 || (n == 0 && len == 0) ? NULL : text;
 }
 
 static volatile sig_atomic_t caught;
@@ -48,7 +44,7 @@ static bool line_is_there(int tty, const sigset_t *open)
 
 /* What is typed is not shown. A signal ends us only when the terminal shows
  * again what is typed, since not every shell sees to that. */
-static const char *read_hidden(struct cli *c, int tty, const char *prompt)
+static const char *read_hidden(int tty, const char *prompt, char *room)
 {
 	static const int signals[] = { SIGINT, SIGTERM, SIGQUIT, SIGHUP };
 	struct sigaction action = { .sa_handler = on_signal };
@@ -74,7 +70,7 @@ static const char *read_hidden(struct cli *c, int tty, const char *prompt)
 		(void)fprintf(stderr, "%s", prompt);
 		(void)fflush(stderr);
 		if (line_is_there(tty, &open))
-			text = read_line(c, tty);
+			text = read_line(tty, room);
 	}
 	(void)tcsetattr(tty, TCSAFLUSH, &shown);
 	for (size_t i = 0; i < ARRAY_LEN(signals); i++)
@@ -87,9 +83,11 @@ static const char *read_hidden(struct cli *c, int tty, const char *prompt)
 
 const char *read_password(struct cli *c, const char *prompt)
 {
+	/* Allocated now: an exit for lack of memory would leave the echo off. */
+	char *room = arena_alloc(&c->arena, SECRET_MAX + 1);
 	const char *text = isatty(STDIN_FILENO)
-				   ? read_hidden(c, STDIN_FILENO, prompt)
-				   : read_line(c, STDIN_FILENO);
+				   ? read_hidden(STDIN_FILENO, prompt, room)
+				   : read_line(STDIN_FILENO, room);
 
 	if (!text)
 		complain("no password given");
@@ -131,8 +129,7 @@ static void make_folders(struct cli *c, const char *path)
 {
 	char *copy = arena_text(&c->arena, bytes_of(path));
 
-	for (char *p = copy ? strchr(copy + 1, '/') : NULL; p;
-	     p = strchr(p + 1, '/')) {
+	for (char *p = strchr(copy + 1, '/'); p; p = strchr(p + 1, '/')) {
 		*p = '\0';
 		(void)mkdir(copy, S_IRWXU);
 		*p = '/';

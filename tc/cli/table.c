@@ -21,15 +21,13 @@ void table_init(struct table *t, struct cli *c, const char *const *heads,
 	memcpy(t->heads, heads, columns * sizeof *heads);
 }
 
-static bool table_grow(struct table *t)
+static void table_grow(struct table *t)
 {
 	size_t rows = t->cap / t->columns, more = rows ? rows * 2 : 16;
 	struct bytes *cells =
 		arena_array(&t->cli->arena, more * t->columns, sizeof *cells);
 	enum paint *paints = arena_array(&t->cli->arena, more, sizeof *paints);
 
-	if (!cells || !paints)
-		return false;
 	if (rows > 0) {
 		memcpy(cells, t->cells, t->n_cells * sizeof *cells);
 		memcpy(paints, t->paints, rows * sizeof *paints);
@@ -37,17 +35,14 @@ static bool table_grow(struct table *t)
 	t->cells = cells;
 	t->paints = paints;
 	t->cap = more * t->columns;
-	return true;
 }
 
 void table_cell(struct table *t, struct bytes text)
 {
 	struct buf safe;
 
-	if (t->n_cells == t->cap && !table_grow(t)) {
-		t->cli->out.error = E_NOMEM;
-		return;
-	}
+	if (t->n_cells == t->cap)
+		table_grow(t);
 	buf_init(&safe, &t->cli->arena.as_mem);
 	put_safe(&safe, text);
 	if (t->note.len > 0 &&
@@ -58,8 +53,6 @@ void table_cell(struct table *t, struct bytes text)
 		t->note.len = 0;
 	}
 	t->cells[t->n_cells++] = buf_bytes(&safe);
-	if (buf_error(&safe) != OK)
-		t->cli->out.error = E_NOMEM;
 }
 
 void table_noted(struct table *t, struct bytes text, struct bytes note)
@@ -78,11 +71,8 @@ void table_xid(struct table *t, struct bytes xid, struct bytes label)
 
 void table_count(struct table *t, uint64_t n)
 {
-	struct buf text;
-
-	buf_init(&text, &t->cli->arena.as_mem);
-	buf_printf(&text, "%llu", (unsigned long long)n);
-	table_cell(t, buf_bytes(&text));
+	table_cell(t,
+		   bytes_of(cli_format(t->cli, "%llu", (unsigned long long)n)));
 }
 
 void table_span(struct table *t, uint64_t ms)

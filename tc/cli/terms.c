@@ -102,8 +102,6 @@ struct bytes terms_status(struct cli *c, const cJSON *tx)
 	buf_put(&text, json_string(tx, "status"));
 	if (*terms_forced_end(tx))
 		buf_printf(&text, " (%s)", terms_forced_end(tx));
-	if (buf_error(&text) != OK)
-		c->out.error = E_NOMEM;
 	return buf_bytes(&text);
 }
 

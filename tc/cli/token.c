@@ -20,11 +20,7 @@
 
 static const char *join(struct cli *c, const char *folder, const char *name)
 {
-	struct buf path;
-
-	buf_init(&path, &c->arena.as_mem);
-	buf_printf(&path, "%s/%s", folder, name);
-	return buf_text(&path);
+	return cli_format(c, "%s/%s", folder, name);
 }
 
 /* A small file; NULL: it cannot be read, errno says why. */

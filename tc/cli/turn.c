@@ -6,15 +6,14 @@
 void turn_init(struct cli *turn, const struct cli *c)
 {
 	*turn = *c;
-	arena_init(&turn->arena, &mem_heap, 0);
-	buf_init(&turn->out, &mem_heap);
+	arena_init(&turn->arena, &cli_mem, 0);
+	buf_init(&turn->out, &cli_mem);
 }
 
 int turn_end(struct cli *turn)
 {
-	int rc = buf_error(&turn->out) == OK ? cli_flush(turn) : EXIT_FAILED;
+	int rc = cli_flush(turn);
 
-	buf_clear(&turn->out);
 	arena_reset(&turn->arena);
 	return rc;
 }

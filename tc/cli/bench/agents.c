@@ -270,8 +270,8 @@ static int authenticate(struct load *l, struct conn *c, const struct msg *hello,
 	const char *why = "out of memory";
 	int rc;
 
-	buf_init(&body, &mem_heap);
-	proof_init(&proof, &mem_heap, &signer, 0);
+	buf_init(&body, &cli_mem);
+	proof_init(&proof, &cli_mem, &signer, 0);
 	rc = msg_encode(&body, hello);
 	if (rc == OK)
 		rc = proof_answer(&proof, &c->arena, buf_bytes(&body), m, &why);
@@ -325,7 +325,7 @@ static int send_hello(struct load *l, struct conn *c, size_t i)
 	a->ping_us = m.heartbeat_ms ? m.heartbeat_ms * 1000 : PING_US;
 	buf_clear(&l->coordinator);
 	buf_put(&l->coordinator, m.coordinator);
-	return buf_error(&l->coordinator);
+	return OK;
 }
 
 static int connect_one(struct load *l, size_t i)
@@ -361,7 +361,7 @@ static int deploy_machine(struct load *l)
 	int rc;
 
 	(void)snprintf(a->version, sizeof a->version, "%zu", l->plan->branches);
-	buf_init(&text, &mem_heap);
+	buf_init(&text, &cli_mem);
 	buf_printf(&text,
 		   "{\"name\":\"" LOAD_NAME "\",\"version\":\"%s\",\"steps\":[",
 		   a->version);
@@ -404,14 +404,12 @@ static void drop_machine(struct agents_driver *a)
 
 static int agents_open(struct load *l)
 {
-	struct agents_driver *a = mem_alloc(&mem_heap, sizeof *a);
+	struct agents_driver *a = mem_alloc(&cli_mem, sizeof *a);
 	int rc = OK;
 
 	l->driver_state = a;
-	if (!a)
-		return load_fail(l, E_NOMEM, "out of memory");
 	a->epoll = epoll_create1(EPOLL_CLOEXEC);
-	buf_init(&a->key, &mem_heap);
+	buf_init(&a->key, &cli_mem);
 	buf_put_text(&l->resource, LOAD_NAME);
 	l->single_request = l->plan->mode == LOAD_SAGA;
 	a->row = ROWS_FIRST;
@@ -423,10 +421,9 @@ static int agents_open(struct load *l)
 			return rc;
 		}
 	}
-	a->conns = mem_array(&mem_heap, l->plan->clients, sizeof *a->conns);
-	if (!a->conns || a->epoll < 0)
-		return load_fail(l, E_NOMEM,
-				 "out of memory or file descriptors");
+	a->conns = mem_array(&cli_mem, l->plan->clients, sizeof *a->conns);
+	if (a->epoll < 0)
+		return load_fail(l, E_IO, "out of file descriptors");
 	for (; a->n < l->plan->clients && rc == OK; a->n++) {
 		conn_init(&a->conns[a->n]);
 		rc = connect_one(l, a->n);
@@ -452,8 +449,8 @@ static void agents_close(struct load *l)
 		(void)close(a->epoll);
 	key_close(a->signs);
 	buf_fini(&a->key);
-	mem_free(&mem_heap, a->conns);
-	mem_free(&mem_heap, a);
+	mem_free(&cli_mem, a->conns);
+	mem_free(&cli_mem, a);
 }
 
 const struct load_driver load_agents = { agents_open, agents_close,

@@ -2,6 +2,7 @@
 
 #include "base/bytes.h"
 #include "base/net/dial.h"
+#include "tc/cli/memory.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -19,9 +20,9 @@
 void conn_init(struct conn *c)
 {
 	*c = (struct conn){ .fd = -1 };
-	buf_init(&c->in, &mem_heap);
-	buf_init(&c->out, &mem_heap);
-	arena_init(&c->arena, &mem_heap, 0);
+	buf_init(&c->in, &cli_mem);
+	buf_init(&c->out, &cli_mem);
+	arena_init(&c->arena, &cli_mem, 0);
 }
 
 void conn_fini(struct conn *c)
@@ -145,7 +146,7 @@ int conn_fill(struct conn *c)
 	} while (n == (ssize_t)sizeof block);
 	if (n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR))
 		return E_CLOSED;
-	return buf_error(&c->in);
+	return OK;
 }
 
 struct bytes conn_unread(const struct conn *c)

@@ -38,10 +38,10 @@ void conn_put_handshake(struct conn *c);
 void conn_put(struct conn *c, const struct msg *m);
 /* Queues a message that is already encoded. */
 void conn_put_body(struct conn *c, uint64_t id, struct bytes body);
-/* Sends the queued output. E_CLOSED, E_NOMEM. */
+/* Sends the queued output. E_CLOSED, or the error of encoding it. */
 MUST_CHECK int conn_flush(struct conn *c);
 
-/* Reads the available input, if any. E_CLOSED, E_NOMEM. */
+/* Reads the available input, if any. E_CLOSED. */
 MUST_CHECK int conn_fill(struct conn *c);
 /* The input that has not been consumed yet. */
 struct bytes conn_unread(const struct conn *c);

@@ -126,29 +126,24 @@ static void request_begin(struct load *l, struct load_http_conn *c)
 }
 
 /* Formats the constant parts of the requests once. */
-static int build_templates(struct load *l)
+static void build_templates(struct load *l)
 {
 	static const char *const verbs[][3] = {
 		{ "TCC", "confirm", "cancel" }, { "XA", "commit", "rollback" }
 	};
 	const char *listen = l->plan->listen;
 	struct http_driver *h = l->driver_state;
-	int rc;
 
 	buf_printf(&h->head,
 		   " HTTP/1.1\r\nHost: %s\r\n%s"
 		   "Content-Type: application/json\r\nContent-Length: ",
 		   l->plan->http + 6, l->plan->head);
-	rc = buf_error(&h->head);
-	for (size_t i = 0; i < ARRAY_LEN(verbs) && rc == OK; i++) {
+	for (size_t i = 0; i < ARRAY_LEN(verbs); i++)
 		buf_printf(&h->branch[i],
 			   "{\"mode\":\"%s\",\"%s\":\"http://%s/done\","
 			   "\"%s\":\"http://%s/undone\"",
 			   verbs[i][0], verbs[i][1], listen, verbs[i][2],
 			   listen);
-		rc = buf_error(&h->branch[i]);
-	}
-	return rc == OK ? OK : load_fail(l, rc, "out of memory");
 }
 
 static void request_branch(struct load *l, struct load_http_conn *c,
@@ -300,7 +295,7 @@ static void close_participant(struct http_driver *h,
 		at = &(*at)->next;
 	*at = gone->next;
 	conn_fini(&gone->conn);
-	mem_free(&mem_heap, gone);
+	mem_free(&cli_mem, gone);
 }
 
 static int accept_participant(struct load *l)
@@ -308,15 +303,11 @@ static int accept_participant(struct load *l)
 	struct http_driver *h = l->driver_state;
 	struct epoll_event ev = { .events = EPOLLIN };
 	int fd = accept4(h->listen_fd, NULL, NULL, SOCK_CLOEXEC);
-	struct load_http_conn *c =
-		fd >= 0 ? mem_alloc(&mem_heap, sizeof *c) : NULL;
+	struct load_http_conn *c;
 
-	if (fd >= 0 && !c) {
-		(void)close(fd);
-		return load_fail(l, E_NOMEM, "out of memory");
-	}
-	if (!c)
+	if (fd < 0)
 		return OK; /* the peer aborted the connection */
+	c = mem_alloc(&cli_mem, sizeof *c);
 	conn_init(&c->conn);
 	c->conn.fd = fd;
 	c->participant = true;
@@ -446,28 +437,24 @@ static int open_callback_listener(struct load *l)
 
 static int http_open(struct load *l)
 {
-	struct http_driver *h = mem_alloc(&mem_heap, sizeof *h);
+	struct http_driver *h = mem_alloc(&cli_mem, sizeof *h);
 	int rc = OK;
 
 	l->driver_state = h;
-	if (!h)
-		return load_fail(l, E_NOMEM, "out of memory");
 	h->listen_fd = -1;
-	buf_init(&h->body, &mem_heap);
-	buf_init(&h->head, &mem_heap);
-	buf_init(&h->branch[0], &mem_heap);
-	buf_init(&h->branch[1], &mem_heap);
+	buf_init(&h->body, &cli_mem);
+	buf_init(&h->head, &cli_mem);
+	buf_init(&h->branch[0], &cli_mem);
+	buf_init(&h->branch[1], &cli_mem);
 	buf_printf(&l->resource, "http://%s", l->plan->listen);
 	l->single_request =
 		l->plan->mode == LOAD_SAGA || l->plan->mode == LOAD_MESSAGE;
 	h->epoll = epoll_create1(EPOLL_CLOEXEC);
-	h->conns = mem_array(&mem_heap, l->n_slots, sizeof *h->conns);
-	if (!h->conns || h->epoll < 0)
-		return load_fail(l, E_NOMEM,
-				 "out of memory or file descriptors");
-	rc = build_templates(l);
-	if (rc == OK)
-		rc = open_callback_listener(l);
+	h->conns = mem_array(&cli_mem, l->n_slots, sizeof *h->conns);
+	if (h->epoll < 0)
+		return load_fail(l, E_IO, "out of file descriptors");
+	build_templates(l);
+	rc = open_callback_listener(l);
 	for (; h->n < l->n_slots && rc == OK; h->n++)
 		rc = connect_one(l, h->n);
 	if (rc == OK && l->plan->mode == LOAD_SAGA)
@@ -498,8 +485,8 @@ static void http_close(struct load *l)
 	buf_fini(&h->head);
 	buf_fini(&h->branch[0]);
 	buf_fini(&h->branch[1]);
-	mem_free(&mem_heap, h->conns);
-	mem_free(&mem_heap, h);
+	mem_free(&cli_mem, h->conns);
+	mem_free(&cli_mem, h);
 }
 
 const struct load_driver load_http = { http_open, http_close,

@@ -27,13 +27,11 @@ int load_init(struct load *l, const struct load_plan *plan)
 				      : plan->seata ? &load_seata
 						    : &load_http,
 			    .n_slots = n };
-	buf_init(&l->resource, &mem_heap);
-	buf_init(&l->why, &mem_heap);
-	buf_init(&l->coordinator, &mem_heap);
-	l->slots = mem_array(&mem_heap, n, sizeof *l->slots);
-	l->free_slots = mem_array(&mem_heap, n, sizeof *l->free_slots);
-	if (!l->slots || !l->free_slots)
-		return load_fail(l, E_NOMEM, "out of memory");
+	buf_init(&l->resource, &cli_mem);
+	buf_init(&l->why, &cli_mem);
+	buf_init(&l->coordinator, &cli_mem);
+	l->slots = mem_array(&cli_mem, n, sizeof *l->slots);
+	l->free_slots = mem_array(&cli_mem, n, sizeof *l->free_slots);
 	for (size_t i = 0; i < n; i++)
 		l->free_slots[i] = (uint32_t)i;
 	l->n_free = n;
@@ -44,8 +42,8 @@ void load_fini(struct load *l)
 {
 	if (l->driver_state)
 		l->driver->close(l);
-	mem_free(&mem_heap, l->slots);
-	mem_free(&mem_heap, l->free_slots);
+	mem_free(&cli_mem, l->slots);
+	mem_free(&cli_mem, l->free_slots);
 	buf_fini(&l->coordinator);
 	buf_fini(&l->resource);
 	buf_fini(&l->why);

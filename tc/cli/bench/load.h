@@ -22,6 +22,7 @@
 #include "tc/cli/bench/histogram.h"
 
 #include "base/buf.h"
+#include "tc/cli/memory.h"
 
 /* Names the benchmark's application, resource and transactions. */
 #define LOAD_NAME "treaty-bench"

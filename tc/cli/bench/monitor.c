@@ -106,7 +106,6 @@ const char *monitor_agents_address(struct cli *c)
 {
 	const char *recorded = coordinator_says(c, "agents");
 	const char *host = strstr(c->server, "://");
-	struct buf text;
 	size_t n;
 
 	if (recorded)
@@ -119,9 +118,7 @@ const char *monitor_agents_address(struct cli *c)
 		n--;
 	else if (n == 0)
 		n = strcspn(host, "/");
-	buf_init(&text, &c->arena.as_mem);
-	buf_printf(&text, "tcp://%.*s:7090", (int)n, host);
-	return buf_text(&text);
+	return cli_format(c, "tcp://%.*s:7090", (int)n, host);
 }
 
 const char *monitor_seata_address(struct cli *c)

@@ -40,7 +40,7 @@ const char *mode_name(enum load_mode mode)
 
 void bench_result_fini(struct bench_result *o)
 {
-	mem_free(&mem_heap, o->samples);
+	mem_free(&cli_mem, o->samples);
 	if (o->why.mem)
 		buf_fini(&o->why);
 }
@@ -84,17 +84,15 @@ static int load_error(const struct load *l)
 static int clean_up_with(struct cli *c, const struct load_plan *plan,
 			 bool required, struct bench_leftovers *left)
 {
-	struct load *l = mem_alloc(&mem_heap, sizeof *l);
+	struct load *l = mem_alloc(&cli_mem, sizeof *l);
 	int rc = EXIT_OK;
 
-	if (!l)
-		return EXIT_OK; /* a later step reports the failure */
 	if (load_init(l, plan) == OK)
 		rc = monitor_clean_up(c, l, CLEANUP_MS, left);
 	else if (required)
 		rc = load_error(l);
 	load_fini(l);
-	mem_free(&mem_heap, l);
+	mem_free(&cli_mem, l);
 	return rc;
 }
 
@@ -292,18 +290,13 @@ static int run_phases(struct bench_state *r, uint64_t ms, uint64_t hold)
 int bench_run(struct cli *c, const struct load_plan *plan, uint64_t ms,
 	      uint64_t hold, struct bench_result *out)
 {
-	struct bench_state *r = mem_alloc(&mem_heap, sizeof *r);
+	struct bench_state *r = mem_alloc(&cli_mem, sizeof *r);
 	int rc;
 
 	*out = (struct bench_result){ .plan = *plan };
-	buf_init(&out->why, &mem_heap);
-	out->samples = mem_array(&mem_heap, (size_t)(ms / 1000) + 2,
+	buf_init(&out->why, &cli_mem);
+	out->samples = mem_array(&cli_mem, (size_t)(ms / 1000) + 2,
 				 sizeof *out->samples);
-	if (!r || !out->samples) {
-		complain("out of memory; the benchmark did not start");
-		mem_free(&mem_heap, r);
-		return EXIT_FAILED;
-	}
 	r->cli = c;
 	r->out = out;
 	r->pid = monitor_pid(c);
@@ -313,6 +306,6 @@ int bench_run(struct cli *c, const struct load_plan *plan, uint64_t ms,
 						     : load_error(&r->load);
 		load_fini(&r->load);
 	}
-	mem_free(&mem_heap, r);
+	mem_free(&cli_mem, r);
 	return rc;
 }

@@ -403,22 +403,19 @@ static int connect_one(struct load *l, size_t i)
 
 static int seata_open(struct load *l)
 {
-	struct seata_driver *s = mem_alloc(&mem_heap, sizeof *s);
+	struct seata_driver *s = mem_alloc(&cli_mem, sizeof *s);
 	size_t n = l->plan->clients * 2;
 	int rc = OK;
 
 	l->driver_state = s;
-	if (!s)
-		return load_fail(l, E_NOMEM, "out of memory");
 	s->epoll = epoll_create1(EPOLL_CLOEXEC);
 	buf_put_text(&l->resource, "seata:" LOAD_NAME);
 	s->row = (uint64_t)1 << 32; /* above the hot rows */
-	s->conns = mem_array(&mem_heap, n, sizeof *s->conns);
-	s->retries = mem_array(&mem_heap, l->n_slots, sizeof *s->retries);
-	s->tries = mem_array(&mem_heap, l->n_slots, sizeof *s->tries);
-	if (!s->conns || !s->retries || !s->tries || s->epoll < 0)
-		return load_fail(l, E_NOMEM,
-				 "out of memory or file descriptors");
+	s->conns = mem_array(&cli_mem, n, sizeof *s->conns);
+	s->retries = mem_array(&cli_mem, l->n_slots, sizeof *s->retries);
+	s->tries = mem_array(&cli_mem, l->n_slots, sizeof *s->tries);
+	if (s->epoll < 0)
+		return load_fail(l, E_IO, "out of file descriptors");
 	for (; s->n < n && rc == OK; s->n++) {
 		conn_init(&s->conns[s->n]);
 		rc = connect_one(l, s->n);
@@ -438,10 +435,10 @@ static void seata_close(struct load *l)
 		conn_fini(&s->conns[i]);
 	if (s->epoll >= 0)
 		(void)close(s->epoll);
-	mem_free(&mem_heap, s->conns);
-	mem_free(&mem_heap, s->retries);
-	mem_free(&mem_heap, s->tries);
-	mem_free(&mem_heap, s);
+	mem_free(&cli_mem, s->conns);
+	mem_free(&cli_mem, s->retries);
+	mem_free(&cli_mem, s->tries);
+	mem_free(&cli_mem, s);
 }
 
 const struct load_driver load_seata = { seata_open, seata_close, seata_request,

@@ -154,10 +154,6 @@ int admin_run_each(struct admin *a, const char *query)
 		const char *sql = arena_text(arena, db_value(&r, i, 0).data);
 		const char *what = arena_text(arena, db_value(&r, i, 1).data);
 
-		if (!sql || !what) {
-			complain("out of memory");
-			return EXIT_FAILED;
-		}
 		rc = admin_run(a, sql, what);
 	}
 	return rc;
@@ -200,11 +196,9 @@ static int await_undecided(struct admin *a, uint64_t until_ms)
 	for (size_t i = 0; i < r.n_rows; i++) {
 		const char *xid = arena_text(arena, db_value(&r, i, 0).data);
 
-		while (xid &&
-		       has_rows(
-			       a,
-			       "SELECT 1 FROM treaty_at.undecided() x WHERE x = $1",
-			       xid)) {
+		while (has_rows(
+			a, "SELECT 1 FROM treaty_at.undecided() x WHERE x = $1",
+			xid)) {
 			if (clock_ms() < until_ms) {
 				clock_sleep_ms(10 * (uint64_t)POLL_MS);
 				continue;

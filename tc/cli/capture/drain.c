@@ -66,7 +66,7 @@ static int name_drain(struct drain *d)
 	if (rc != OK)
 		return rc;
 	d->name = arena_text(arena, db_value(&name, 0, 0).data);
-	return d->name ? OK : E_NOMEM;
+	return OK;
 }
 
 static int send_lease(struct drain *d, unsigned lease_ms)
@@ -172,7 +172,7 @@ static int await_blockers(struct drain *d, uint64_t until_ms)
 	siginfo_t info;
 	int status = EXIT_NOT_STARTED;
 
-	arena_init(&arena, &mem_heap, 0);
+	arena_init(&arena, &cli_mem, 0);
 	for (;;) {
 		int number;
 

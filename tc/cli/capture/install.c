@@ -283,10 +283,6 @@ static int grant_identity(struct admin *a, const char *const *roles)
 	struct instance in;
 	struct buf sql;
 
-	if (!l) {
-		complain("out of memory");
-		return EXIT_FAILED;
-	}
 	/* Without the table, the agent's log has the remedy. */
 	if (instance_locate(a->db, &in) != OK ||
 	    lineage_load(l, a->db, &in, NULL, LINEAGE_CREATE_UNPUBLISHED) !=
@@ -300,11 +296,7 @@ static int grant_identity(struct admin *a, const char *const *roles)
 		quote_name(&sql, DIALECT_POSTGRES, bytes_of(*roles));
 		buf_put_text(&sql, ";\n");
 	}
-	if (buf_error(&sql) == OK)
-		return admin_run(a, buf_text(&sql),
-				 LINEAGE_TABLE " was not granted");
-	complain("out of memory");
-	return EXIT_FAILED;
+	return admin_run(a, buf_text(&sql), LINEAGE_TABLE " was not granted");
 }
 
 static int install(struct admin *a, const struct install_options *o)
@@ -320,11 +312,6 @@ static int install(struct admin *a, const struct install_options *o)
 	put_role_calls(&roles_sql, "add_service_role", o->service_roles);
 	buf_init(&native_sql, &a->cli->arena.as_mem);
 	put_native(&native_sql, o);
-	if (buf_error(&sql) != OK || buf_error(&roles_sql) != OK ||
-	    buf_error(&native_sql) != OK) {
-		complain("out of memory");
-		return EXIT_FAILED;
-	}
 	rc = admin_run(a, buf_text(&sql), "capture was not installed");
 	if (rc == EXIT_OK && !knows_state)
 		rc = admin_read_state(a);

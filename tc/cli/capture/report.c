@@ -136,15 +136,13 @@ static bool has_name(const struct capture_report *r, size_t i, const char *name)
 		bytes_equal(bytes_of(name + schema.len + 1), table));
 }
 
-static int add_table(const struct capture_report *r, size_t i,
-		     struct arena *arena, struct check_report *out)
+static void add_table(const struct capture_report *r, size_t i,
+		      struct arena *arena, struct check_report *out)
 {
 	struct check_reason *why = arena_alloc(arena, sizeof *why);
 	struct check_table *t = &out->tables[out->n_tables++];
 	struct check_verdict v = { CHECK_PROTECTED, NULL };
 
-	if (!why)
-		return E_NOMEM;
 	*why = (struct check_reason){
 		.code = "not_captured",
 		.what = db_value(&r->tables, i, TABLE_PROBLEM).data,
@@ -165,32 +163,24 @@ static int add_table(const struct capture_report *r, size_t i,
 		.name = db_value(&r->tables, i, NAME).data,
 		.writes = { v, v, v },
 	};
-	return OK;
 }
 
-static int add_missing(struct check_report *out, struct arena *arena,
-		       struct bytes what, struct bytes remedy)
+static void add_missing(struct check_report *out, struct arena *arena,
+			struct bytes what, struct bytes remedy)
 {
 	struct check_privilege *p = arena_alloc(arena, sizeof *p);
 
-	if (!p)
-		return E_NOMEM;
 	*p = (struct check_privilege){ out->missing, what, remedy };
 	out->missing = p;
-	return OK;
 }
 
 int capture_report_verdicts(const struct capture_report *r,
 			    const char *const *only, struct arena *arena,
 			    struct check_report *out)
 {
-	int rc = OK;
-
 	*out = (struct check_report){ .tables = arena_array(
 					      arena, r->tables.n_rows + 1,
 					      sizeof *out->tables) };
-	if (!out->tables)
-		return E_NOMEM;
 	for (const char *const *name = only; name && *name; name++) {
 		size_t i = 0;
 
@@ -201,30 +191,29 @@ int capture_report_verdicts(const struct capture_report *r,
 			return E_NOTFOUND;
 		}
 	}
-	for (size_t i = 0; rc == OK && i < r->tables.n_rows; i++) {
+	for (size_t i = 0; i < r->tables.n_rows; i++) {
 		const char *const *name = only;
 
 		while (name && *name && !has_name(r, i, *name))
 			name++;
 		if (!name || *name)
-			rc = add_table(r, i, arena, out);
+			add_table(r, i, arena, out);
 	}
-	if (rc == OK && r->state.refusal[0] && !r->has_agent)
-		rc = add_missing(
+	if (r->state.refusal[0] && !r->has_agent)
+		add_missing(
 			out, arena, bytes_of(r->state.refusal),
 			BYTES("if this role only connects directly, grant it nothing, and start \"treaty agent\""));
-	if (rc == OK && capture_is_too_old(r->state.version))
-		rc = add_missing(
+	if (capture_is_too_old(r->state.version))
+		add_missing(
 			out, arena,
 			BYTES("the functions of capture are older than 0.10.0, so its clients refuse the database"),
 			BYTES("run \"treaty at install\" again, which is safe under load"));
-	for (size_t i = 0; rc == OK && i < r->problems.n_rows; i++)
+	for (size_t i = 0; i < r->problems.n_rows; i++)
 		if (is_fatal(r, i))
-			rc = add_missing(
-				out, arena,
-				db_value(&r->problems, i, PROBLEM).data,
-				db_value(&r->problems, i, REMEDY).data);
-	return rc;
+			add_missing(out, arena,
+				    db_value(&r->problems, i, PROBLEM).data,
+				    db_value(&r->problems, i, REMEDY).data);
+	return OK;
 }
 
 /* ---- output ---- */

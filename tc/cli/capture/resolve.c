@@ -146,10 +146,7 @@ static int find_orphans(struct admin *a, struct orphans *out)
 			json_member(answer.json, "orphaned_branches"), xid,
 			db_value(&holders, i, 1).data);
 
-		if (!text || !out->xids) {
-			complain("out of memory");
-			rc = EXIT_FAILED;
-		} else if (listed) {
+		if (listed) {
 			out->halves +=
 				bytes_equal(json_string(listed, "reason"),
 					    BYTES(ORPHAN_HALF_RESTORED));

@@ -62,8 +62,6 @@ int install_summary_read(struct install_summary *out, struct admin *a,
 	while (roles && roles[s.n_roles])
 		s.n_roles++;
 	s.roles = arena_array(&a->cli->arena, s.n_roles + 1, sizeof *s.roles);
-	if (!s.roles)
-		return E_NOMEM;
 	for (size_t i = 0; rc == OK && i < s.n_roles; i++) {
 		s.roles[i].name = roles[i];
 		rc = read_role(&s.roles[i], a);
@@ -186,7 +184,7 @@ int service_roles_reset(struct admin *a)
 	for (size_t i = 0; rc == OK && i < r.n_rows; i++) {
 		const char *sql = arena_text(arena, db_value(&r, i, 0).data);
 
-		rc = sql ? admin_attempt(a, sql, RESET_LOCK_MS) : E_NOMEM;
+		rc = admin_attempt(a, sql, RESET_LOCK_MS);
 		if (rc == E_DENIED) {
 			pass_on(a->cli, bytes_of(sql));
 			rc = OK;

@@ -95,11 +95,10 @@ static int write_page(struct cli *c, const struct bench_options *opt,
 
 	if (!opt->page)
 		return EXIT_OK;
-	buf_init(&page, &mem_heap);
+	buf_init(&page, &cli_mem);
 	if (n > 0)
 		report_html(&page, c->server, all, n);
-	good = buf_error(&page) == OK &&
-	       fwrite(buf_text(&page), 1, page.len, opt->page) == page.len;
+	good = fwrite(buf_text(&page), 1, page.len, opt->page) == page.len;
 	buf_fini(&page);
 	good = fclose(opt->page) == 0 && good;
 	if (!good)
@@ -110,12 +109,10 @@ static int write_page(struct cli *c, const struct bench_options *opt,
 static int measure_all(struct cli *c, const struct bench_options *opt)
 {
 	struct bench_result *all =
-		mem_array(&mem_heap, opt->n_modes, sizeof *all);
-	int rc = all ? EXIT_OK : EXIT_FAILED;
+		mem_array(&cli_mem, opt->n_modes, sizeof *all);
+	int rc = EXIT_OK;
 	size_t n = 0, done = 0;
 
-	if (!all)
-		complain("out of memory; the benchmark did not start");
 	while (rc == EXIT_OK && n < opt->n_modes) {
 		struct load_plan plan = opt->plan;
 
@@ -137,7 +134,7 @@ static int measure_all(struct cli *c, const struct bench_options *opt)
 		rc = EXIT_FAILED;
 	for (size_t i = 0; i < n; i++)
 		bench_result_fini(&all[i]);
-	mem_free(&mem_heap, all);
+	mem_free(&cli_mem, all);
 	return rc;
 }
 

@@ -243,8 +243,6 @@ static void take_plain(struct completion *x, const char *word)
 	if (x->group)
 		buf_printf(&name, "%s ", x->group);
 	buf_put_text(&name, word);
-	if (buf_error(&name) != OK)
-		return;
 	x->page = help_text(terms_command(buf_text(&name)));
 	if (x->page)
 		x->command = terms_command(buf_text(&name));

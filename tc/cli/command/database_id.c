@@ -166,7 +166,7 @@ static int record_decree(struct cli *c, struct db *db, const char *name,
 			"a SQLite database is identified by its path; move a copy, or set the option resource");
 		return EXIT_USAGE;
 	}
-	rc = l ? instance_locate(db, &in) : E_NOMEM;
+	rc = instance_locate(db, &in);
 	if (rc == OK && in.read_only) {
 		complain("the server at %s is read-only; promote it first",
 			 in.address);

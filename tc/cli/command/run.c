@@ -43,10 +43,6 @@ static int exec_proxy(struct cli *c, const struct args *a, char *action)
 		print_help(c, a->command);
 		return EXIT_OK;
 	}
-	if (!all) {
-		complain("out of memory");
-		return EXIT_NOT_STARTED;
-	}
 	all[0] = program;
 	all[1] = action;
 	memcpy(all + (action ? 2 : 1), a->argv, (size_t)a->argc * sizeof *all);

@@ -46,7 +46,7 @@ void doctor_select_server(struct doctor *d)
 
 	if (server)
 		cli_server(c, server);
-	d->servers = doctor_format(d, "%s", c->server);
+	d->servers = cli_format(d->cli, "%s", c->server);
 	select_from_list(c);
 	/* The directory's token must not go to another server. */
 	if (server && c->data_dir && !data_dir_is_of_server(c)) {
@@ -99,7 +99,7 @@ static const char *join_entries(struct doctor *d, const cJSON *setup,
 
 		buf_printf(&all, "%s%.*s", all.len > 0 ? " " : "", SPAN(text));
 	}
-	return doctor_text(d, &all);
+	return buf_text(&all);
 }
 
 static void check_receipts(struct doctor *d, const cJSON *setup)
@@ -116,7 +116,7 @@ static void check_receipts(struct doctor *d, const cJSON *setup)
 			"treatyd does not require the receipts that these participants send, so a gateway's 200 would count as their success: %s",
 			known);
 		doctor_fix(d, FIX_RELOAD,
-			   doctor_format(d, "receipt_targets = %s", known));
+			   cli_format(d->cli, "receipt_targets = %s", known));
 	} else if (*allowed) {
 		doctor_add(
 			d, DOCTOR_RECEIPT_TARGETS, FOUND_OK,
@@ -171,8 +171,8 @@ static void check_agent_keys(struct doctor *d, const cJSON *setup)
 			word);
 		doctor_fix(d,
 			   "restart its agents, if it has any, with the key of",
-			   doctor_format(d, "treaty key create %s --out FILE",
-					 word));
+			   cli_format(d->cli, "treaty key create %s --out FILE",
+				      word));
 	}
 }
 
@@ -351,8 +351,8 @@ void doctor_check_coordinator(struct doctor *d)
 			"treatyd does not serve requests, so its settings were not checked");
 		doctor_fix(
 			d,
-			doctor_format(
-				d,
+			cli_format(
+				d->cli,
 				"start it, or correct %s; this shows the error",
 				variable),
 			"treaty ping");

@@ -62,8 +62,8 @@ static const char *declared_counters(struct exam *e)
 			    "SELECT string_agg(c, ',') FROM jsonb_array_elements_text(treaty_at.settings() -> 'version_columns') c",
 			    &r))
 			return NULL;
-		return doctor_format(e->doctor, "%.*s",
-				     SPAN(db_value(&r, 0, 0).data));
+		return cli_format(e->doctor->cli, "%.*s",
+				  SPAN(db_value(&r, 0, 0).data));
 	}
 	if (!exam_knows_proxy(e, DOCTOR_VERSION_COLUMNS))
 		return NULL;
@@ -74,7 +74,7 @@ static const char *declared_counters(struct exam *e)
 		return NULL;
 	}
 	list += strlen(key);
-	return doctor_format(e->doctor, "%.*s", (int)(end - list), list);
+	return cli_format(e->doctor->cli, "%.*s", (int)(end - list), list);
 }
 
 /* The proxy's data_columns. */
@@ -86,7 +86,8 @@ static const char *declared_data(struct exam *e)
 	if (!list)
 		return "";
 	list += strlen(key);
-	return doctor_format(e->doctor, "%.*s", (int)strcspn(list, ";"), list);
+	return cli_format(e->doctor->cli, "%.*s", (int)strcspn(list, ";"),
+			  list);
 }
 
 /* The undeclared ones among these rows, which are sorted by column and table, as a list for
@@ -113,7 +114,7 @@ static const char *list_counters(struct exam *e, const struct db_result *r,
 		if ((!is_new_column && bytes_equal(table, last_table)) ||
 		    table_list_has(declared, schema, table, column))
 			continue;
-		if (strpbrk(doctor_format(d, "%.*s", SPAN(table)),
+		if (strpbrk(cli_format(d->cli, "%.*s", SPAN(table)),
 			    separators)) {
 			doctor_add(
 				d, DOCTOR_VERSION_COLUMNS, FOUND_WARNING,
@@ -121,8 +122,8 @@ static const char *list_counters(struct exam *e, const struct db_result *r,
 				SPAN(column), SPAN(table));
 			doctor_fix(
 				d,
-				doctor_format(
-					d,
+				cli_format(
+					d->cli,
 					"rename the table, or if each such column is a counter, declare *.%.*s",
 					SPAN(column)),
 				NULL);
@@ -136,8 +137,7 @@ static const char *list_counters(struct exam *e, const struct db_result *r,
 		last_column = column;
 		n_names++;
 	}
-	return doctor_text(d,
-			   n_names > COUNTERS_LISTED_MAX ? &patterns : &names);
+	return buf_text(n_names > COUNTERS_LISTED_MAX ? &patterns : &names);
 }
 
 static void check_version_columns(struct exam *e)
@@ -150,8 +150,8 @@ static void check_version_columns(struct exam *e)
 	struct db_result r;
 
 	if (!exam_query(e, DOCTOR_VERSION_COLUMNS,
-			doctor_format(d, "%s ORDER BY 3, 2, 1",
-				      captured ? undeclared_in_capture : sql),
+			cli_format(d->cli, "%s ORDER BY 3, 2, 1",
+				   captured ? undeclared_in_capture : sql),
 			&r))
 		return;
 	declared = r.n_rows > 0 ? declared_counters(e) : "";
@@ -160,8 +160,8 @@ static void check_version_columns(struct exam *e)
 	/* Under capture, the query has left out the declared ones. */
 	missing = list_counters(e, &r,
 				captured ? ""
-					 : doctor_format(d, "%s,%s", declared,
-							 declared_data(e)));
+					 : cli_format(d->cli, "%s,%s", declared,
+						      declared_data(e)));
 	if (!*missing && d->last != before)
 		return;
 	if (r.n_rows == 0) {
@@ -180,15 +180,15 @@ static void check_version_columns(struct exam *e)
 		d, DOCTOR_VERSION_COLUMNS, FOUND_WARNING,
 		"a global transaction cannot add 1 to these columns until each is declared as a version counter or as data: %s",
 		missing);
-	list = doctor_format(d, "%s%s%s", declared, *declared ? "," : "",
-			     missing);
+	list = cli_format(d->cli, "%s%s%s", declared, *declared ? "," : "",
+			  missing);
 	doctor_fix(d,
 		   captured ? FIX_IF_COUNTERS FIX_AS_ADMIN
 			    : FIX_IF_COUNTERS
 			   "start each proxy and agent of this database with",
-		   doctor_format(d, "%s--version-columns %s",
-				 captured ? FIX_INSTALL " " : "",
-				 doctor_shell_word(d, bytes_of(list))));
+		   cli_format(d->cli, "%s--version-columns %s",
+			      captured ? FIX_INSTALL " " : "",
+			      doctor_shell_word(d, bytes_of(list))));
 }
 
 /* ---- durable commits ---- */
@@ -229,8 +229,8 @@ static void check_durability(struct exam *e)
 			db_pg(e->db)
 				? "unless the URL sets it, run this as a superuser, and reconnect"
 				: "correct the server's option file, and run this as its admin",
-			doctor_format(d, "%.*s",
-				      SPAN(db_value(&r, i, 1).data)));
+			cli_format(d->cli, "%.*s",
+				   SPAN(db_value(&r, i, 1).data)));
 	}
 }
 

@@ -52,7 +52,7 @@ static int set_default_roles(struct exam *e)
 		quote_name(&sql, DIALECT_MYSQL, db_value(&r, 0, 0).data);
 	else
 		buf_put_text(&sql, "NONE");
-	return db_command(e->db, doctor_text(e->doctor, &sql));
+	return db_command(e->db, buf_text(&sql));
 }
 
 static void check_service_role(struct exam *e, const struct db_result *login)
@@ -73,10 +73,10 @@ static void check_service_role(struct exam *e, const struct db_result *login)
 		if (!exam_succeeded(
 			    e, DOCTOR_SERVICE_ROLE,
 			    db_command(e->db,
-				       doctor_format(d, "SET ROLE %.*s",
-						     SPAN(db_value(login, 0,
-								   ACTIVE_ROLES)
-								  .data)))) ||
+				       cli_format(d->cli, "SET ROLE %.*s",
+						  SPAN(db_value(login, 0,
+								ACTIVE_ROLES)
+							       .data)))) ||
 		    !is_known)
 			return;
 	}
@@ -91,8 +91,8 @@ static void check_service_role(struct exam *e, const struct db_result *login)
 		has_role ? "can also write without its service role"
 			 : "has no service role");
 	doctor_fix(d, FIX_SERVICE_ROLE,
-		   doctor_format(d, FIX_INSTALL " --service-role %s",
-				 doctor_shell_word(d, name)));
+		   cli_format(d->cli, FIX_INSTALL " --service-role %s",
+			      doctor_shell_word(d, name)));
 }
 
 static void check_other_writers(struct exam *e, const char *login)
@@ -121,7 +121,7 @@ static void check_other_writers(struct exam *e, const char *login)
 	}
 	doctor_add(d, DOCTOR_OTHER_WRITERS, FOUND_WARNING,
 		   "these other logins can bypass Treaty with a write: %s",
-		   doctor_text(d, &writers));
+		   buf_text(&writers));
 	doctor_fix(
 		d,
 		"name those of services and jobs in --service-role, and let the others write only through the proxy or in \"treaty at drain\"",
@@ -137,6 +137,6 @@ void exam_direct_writes(struct exam *e)
 		return;
 	check_service_role(e, &login);
 	check_other_writers(
-		e, doctor_format(e->doctor, "%.*s",
-				 SPAN(db_value(&login, 0, LOGIN_NAME).data)));
+		e, cli_format(e->doctor->cli, "%.*s",
+			      SPAN(db_value(&login, 0, LOGIN_NAME).data)));
 }

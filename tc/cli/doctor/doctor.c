@@ -67,7 +67,7 @@ static void examine_database(struct doctor *d, const char *dsn, size_t number)
 	struct exam e;
 	struct buf name;
 
-	d->subject = doctor_format(d, "Database %zu", number);
+	d->subject = cli_format(d->cli, "Database %zu", number);
 	db = open_service_url(d, dsn, &url);
 	if (!db)
 		return;
@@ -75,9 +75,10 @@ static void examine_database(struct doctor *d, const char *dsn, size_t number)
 	buf_init(&name, &c->arena.as_mem);
 	db_client_put_database(&name, &client);
 	if (name.len > 0)
-		d->subject = doctor_format(
-			d, "Database %s%s%s", client.user ? client.user : "",
-			client.user ? "@" : "", buf_text(&name));
+		d->subject =
+			cli_format(d->cli, "Database %s%s%s",
+				   client.user ? client.user : "",
+				   client.user ? "@" : "", buf_text(&name));
 	if (*url.ignored)
 		doctor_add(
 			d, DOCTOR_URL_PARAMETERS, FOUND_UNCHECKED,

@@ -42,8 +42,8 @@ static void check_token(struct doctor *d)
 	if (!token || !*token)
 		token = file && *file ? text_in_file(d->cli, file) : NULL;
 	if (token)
-		token = doctor_format(d, "%.*s", (int)strcspn(token, "\r\n"),
-				      token);
+		token = cli_format(d->cli, "%.*s", (int)strcspn(token, "\r\n"),
+				   token);
 	if (!token) {
 		what = file && *file
 			       ? "TREATY_TOKEN_FILE names a file that is empty or unreadable"

@@ -27,7 +27,7 @@ void exam_init(struct exam *e, struct doctor *d, struct db *db)
 	report = strstr(error->message, PROXY_REPORT_PREFIX);
 	if (report) {
 		e->route = ROUTE_PROXY;
-		e->proxy_report = doctor_format(d, "%s", report);
+		e->proxy_report = cli_format(d->cli, "%s", report);
 	}
 	/* A proxy takes a call of capture's reports for a write, and refuses it without this. */
 	if (db_command(db, "SET treaty_xid = ''") != OK)

@@ -60,27 +60,6 @@ bool doctor_ignore(struct doctor *d, const char *name)
 	       strcmp(name, "inherited_grant") == 0;
 }
 
-const char *doctor_text(struct doctor *d, struct buf *b)
-{
-	const char *text = buf_text(b);
-
-	if (buf_error(b) != OK)
-		d->cli->out.error = E_NOMEM;
-	return text;
-}
-
-const char *doctor_format(struct doctor *d, const char *fmt, ...)
-{
-	struct buf text;
-	va_list args;
-
-	buf_init(&text, &d->cli->arena.as_mem);
-	va_start(args, fmt);
-	buf_vprintf(&text, fmt, args);
-	va_end(args);
-	return doctor_text(d, &text);
-}
-
 const char *doctor_shell_word(struct doctor *d, struct bytes text)
 {
 	static const char plain[] = "abcdefghijklmnopqrstuvwxyz0123456789_.,";
@@ -97,7 +76,7 @@ const char *doctor_shell_word(struct doctor *d, struct bytes text)
 		buf_put_char(&word, (char)text.data[i]);
 	}
 	buf_put_text(&word, quote);
-	return doctor_text(d, &word);
+	return buf_text(&word);
 }
 
 void doctor_add(struct doctor *d, enum finding_code code,
@@ -107,10 +86,6 @@ void doctor_add(struct doctor *d, enum finding_code code,
 	struct buf what;
 	va_list args;
 
-	if (!f) {
-		d->cli->out.error = E_NOMEM;
-		return;
-	}
 	buf_init(&what, &d->cli->arena.as_mem);
 	va_start(args, fmt);
 	buf_vprintf(&what, fmt, args);
@@ -118,7 +93,7 @@ void doctor_add(struct doctor *d, enum finding_code code,
 	*f = (struct finding){ .code = code,
 			       .status = status,
 			       .subject = d->subject,
-			       .what = doctor_text(d, &what) };
+			       .what = buf_text(&what) };
 	*(d->last ? &d->last->next : &d->first) = f;
 	d->last = f;
 }

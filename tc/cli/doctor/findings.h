@@ -5,7 +5,7 @@
  * The lines of `treaty doctor`, which `treaty at check` also prints as warnings.
  *
  * A check adds FOUND_OK only for what it has seen. If it could not look, it adds FOUND_UNCHECKED
- * with the reason. All texts live in the command's arena; without memory, the command's output fails.
+ * with the reason. All texts live in the command's arena.
  */
 
 #include "base/json.h"
@@ -77,11 +77,6 @@ struct doctor {
 /* False if no code has that name. */
 bool doctor_ignore(struct doctor *d, const char *name);
 
-const char *doctor_format(struct doctor *d, const char *fmt, ...)
-	PRINTF_LIKE(2, 3);
-/* The text of a buffer in the command's arena. A list grows in one: with doctor_format(), each
- * item would copy all earlier ones. */
-const char *doctor_text(struct doctor *d, struct buf *b);
 /* The text as one word for a shell. */
 const char *doctor_shell_word(struct doctor *d, struct bytes text);
 

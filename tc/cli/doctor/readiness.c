@@ -10,16 +10,16 @@ static void add_reported(struct doctor *d, enum finding_code code,
 			 enum finding_status status, struct bytes what,
 			 struct bytes remedy)
 {
-	const char *text = doctor_format(d, "%.*s", SPAN(remedy));
+	const char *text = cli_format(d->cli, "%.*s", SPAN(remedy));
 	const char *end = strstr(text, " and reconnect");
 
 	doctor_add(d, code, status, "%.*s", SPAN(what));
 	if (code == DOCTOR_TABLES &&
 	    bytes_has_prefix(remedy, BYTES("GRANT ")) && strstr(text, " TO "))
-		doctor_fix(
-			d, "run this as the database's admin, and reconnect",
-			end ? doctor_format(d, "%.*s", (int)(end - text), text)
-			    : text);
+		doctor_fix(d, "run this as the database's admin, and reconnect",
+			   end ? cli_format(d->cli, "%.*s", (int)(end - text),
+					    text)
+			       : text);
 	else
 		doctor_fix(d, text, NULL);
 }
@@ -241,7 +241,7 @@ static struct bytes find_resource_id(struct exam *e)
 	} else if (db_dialect(e->db) != DIALECT_SQLITE) {
 		struct lineage *l =
 			arena_alloc(&e->doctor->cli->arena, sizeof *l);
-		int rc = l ? instance_locate(e->db, &in) : E_NOMEM;
+		int rc = instance_locate(e->db, &in);
 
 		if (rc == OK)
 			rc = lineage_load(l, e->db, &in, NULL,
@@ -268,7 +268,7 @@ static bool ask_for_agents(struct doctor *d, struct bytes id,
 	bool is_known;
 
 	url_init(&u, d->cli, "/api/v1/agents/count");
-	url_param(&u, "resource", doctor_format(d, "%.*s", SPAN(id)));
+	url_param(&u, "resource", cli_format(d->cli, "%.*s", SPAN(id)));
 	if (database)
 		url_param(&u, "database", database);
 	is_known = ask(d->cli, &u, NULL, &a) == EXIT_OK &&
@@ -302,7 +302,7 @@ static void check_seata_clients(struct exam *e, struct bytes id)
 	if (!exam_query(e, DOCTOR_SEATA_DATABASES, sql, &r) || r.n_rows == 0 ||
 	    !ask_for_agents(
 		    d, id,
-		    doctor_format(d, "%.*s", SPAN(db_value(&r, 0, 0).data)),
+		    cli_format(d->cli, "%.*s", SPAN(db_value(&r, 0, 0).data)),
 		    &n))
 		return;
 	if (n == 0) {
@@ -317,7 +317,7 @@ static void check_seata_clients(struct exam *e, struct bytes id)
 	doctor_fix(
 		d,
 		"add this to treaty.conf with the JDBC URL that \"treaty agent show\" prints for them, and restart treatyd while no transaction is active there",
-		doctor_format(d, "seata_databases = URL=%.*s", SPAN(id)));
+		cli_format(d->cli, "seata_databases = URL=%.*s", SPAN(id)));
 }
 
 void exam_agents(struct exam *e)

@@ -100,17 +100,17 @@ static void fix_role(struct exam *e, const struct db_result *session,
 		 e->capture->state.wait_reads)
 		doctor_fix(
 			d,
-			doctor_format(
-				d,
+			cli_format(
+				d->cli,
 				"capture enforces %s only where it has no value, so remove that from the URL's options, PgBouncer's connect_query or the role, and reconnect",
 				setting),
 			NULL);
 	else if (
 		e->route !=
 		ROUTE_DIRECT) /* a strict role would refuse a proxy's outside writes */
-		doctor_fix(d, "run this as a superuser, and reconnect",
-			   doctor_format(
-				   d, "%.*s SET %s = '%s'",
+		doctor_fix(
+			d, "run this as a superuser, and reconnect",
+			cli_format(d->cli, "%.*s SET %s = '%s'",
 				   SPAN(db_value(session, 0, ALTER_ROLE).data),
 				   setting, wanted));
 	else if (column_is(session, IS_ADMIN, "t"))
@@ -127,8 +127,8 @@ static void fix_role(struct exam *e, const struct db_result *session,
 		doctor_fix(
 			d,
 			"this refuses every write of the role that has no hook, so first give migrations, jobs and unconverted services another role; then " FIX_AS_ADMIN,
-			doctor_format(d, FIX_INSTALL " --service-role %s",
-				      doctor_shell_word(d, login_name)));
+			cli_format(d->cli, FIX_INSTALL " --service-role %s",
+				   doctor_shell_word(d, login_name)));
 }
 
 static void check_strict_role(struct exam *e)

@@ -81,7 +81,7 @@ static const char *escape_value(const struct url_translation *t,
 		else
 			buf_put_char(&out, *value);
 	}
-	return doctor_text(t->doctor, &out);
+	return buf_text(&out);
 }
 
 static void translate_parameter(struct url_translation *t,
@@ -89,7 +89,7 @@ static void translate_parameter(struct url_translation *t,
 {
 	struct doctor *d = t->doctor;
 	const size_t n = strcspn(parameter, "=");
-	const char *name = doctor_format(d, "%.*s", (int)n, parameter);
+	const char *name = cli_format(d->cli, "%.*s", (int)n, parameter);
 	const char *value =
 		parameter[n] ? escape_value(t, parameter + n + 1) : NULL;
 	const char *tls = t->is_pg ? NULL : translate_mysql_tls(parameter);
@@ -127,12 +127,12 @@ static void translate_parameter(struct url_translation *t,
 static const char *translated_query(struct url_translation *t)
 {
 	/* libpq would not verify. JDBC does not read PGOPTIONS. */
-	return doctor_format(t->doctor, "%s%s%s%s%s",
-			     t->verifies ? "&sslmode=verify-full" : "",
-			     t->is_pg && t->is_jdbc ? "&options=" : "",
-			     doctor_text(t->doctor, &t->query),
-			     t->encrypts ? "&" MY_ENCRYPT : "",
-			     t->checks_certificate ? "&" MY_VERIFY : "");
+	return cli_format(t->doctor->cli, "%s%s%s%s%s",
+			  t->verifies ? "&sslmode=verify-full" : "",
+			  t->is_pg && t->is_jdbc ? "&options=" : "",
+			  buf_text(&t->query),
+			  t->encrypts ? "&" MY_ENCRYPT : "",
+			  t->checks_certificate ? "&" MY_VERIFY : "");
 }
 
 /* `place` is the URL between its scheme and its query. */
@@ -147,21 +147,21 @@ static const char *translate_mysql_place(const struct url_translation *t,
 					 const char *place, bool uses_tcp)
 {
 	const char *host = mysql_host(place);
-	const char *login = doctor_format(
-		t->doctor, "%.*s", host > place ? (int)(host - 1 - place) : 0,
-		place);
+	const char *login =
+		cli_format(t->doctor->cli, "%.*s",
+			   host > place ? (int)(host - 1 - place) : 0, place);
 	const size_t n_user = strcspn(login, ":");
 	const bool has_login = host > place || t->user || t->password;
 
 	if (uses_tcp)
-		host = doctor_format(t->doctor, "127.0.0.1%s",
-				     host + strlen(LOCALHOST));
+		host = cli_format(t->doctor->cli, "127.0.0.1%s",
+				  host + strlen(LOCALHOST));
 	if (!has_login)
 		return host;
-	return doctor_format(t->doctor, "%.*s%s%s@%s",
-			     (int)(t->user ? strlen(t->user) : n_user),
-			     t->user ? t->user : login, t->password ? ":" : "",
-			     t->password ? t->password : login + n_user, host);
+	return cli_format(t->doctor->cli, "%.*s%s%s@%s",
+			  (int)(t->user ? strlen(t->user) : n_user),
+			  t->user ? t->user : login, t->password ? ":" : "",
+			  t->password ? t->password : login + n_user, host);
 }
 
 static void add_dsn(struct doctor *d, struct service_url *out,
@@ -169,8 +169,8 @@ static void add_dsn(struct doctor *d, struct service_url *out,
 {
 	REQUIRE(out->n_dsns < ARRAY_LEN(out->dsns));
 	out->dsns[out->n_dsns++] =
-		doctor_format(d, "%s://%s%s%s", scheme, place,
-			      *query ? "?" : "", *query ? query + 1 : "");
+		cli_format(d->cli, "%s://%s%s%s", scheme, place,
+			   *query ? "?" : "", *query ? query + 1 : "");
 }
 
 /* For MySQL's client library, localhost is the server's Unix socket, which bypasses a proxy. Only the
@@ -194,7 +194,7 @@ static void add_mysql_dsns(struct url_translation *t, struct service_url *out,
 		t->is_jdbc && strcmp(scheme, "mysql") == 0 && !t->sets_tls;
 	if (out->drops_tls)
 		add_dsn(d, out, scheme, translated,
-			doctor_format(d, "&" MY_ENCRYPT "%s", query));
+			cli_format(d->cli, "&" MY_ENCRYPT "%s", query));
 	add_dsn(d, out, scheme, translated, query);
 	/* A URL without a driver may be libtreaty's. Another port than the server's may be a proxy that is down. */
 	if (uses_tcp && !t->is_jdbc && *driver == ':' &&
@@ -212,7 +212,7 @@ struct service_url service_url_read(struct doctor *d, const char *url)
 	struct service_url out = { .ignored = "" };
 	const char *start = t.is_jdbc ? url + strlen("jdbc:") : url;
 	const char *scheme =
-		doctor_format(d, "%.*s", (int)strcspn(start, "+:"), start);
+		cli_format(d->cli, "%.*s", (int)strcspn(start, "+:"), start);
 	const bool is_mysql = strcmp(scheme, "mysql") == 0;
 	const char *place = strstr(start, "://"), *p;
 
@@ -230,19 +230,19 @@ struct service_url service_url_read(struct doctor *d, const char *url)
 	/* libpq allows a ? in a password. */
 	p = place + strcspn(place, "@/");
 	p = strchrnul(t.is_pg && *p == '@' ? p : place, '?');
-	place = doctor_format(d, "%.*s", (int)(p - place), place);
+	place = cli_format(d->cli, "%.*s", (int)(p - place), place);
 	while (*p++) {
 		const size_t n = strcspn(p, "&");
 
 		if (n > 0)
 			translate_parameter(
-				&t, doctor_format(d, "%.*s", (int)n, p));
+				&t, cli_format(d->cli, "%.*s", (int)n, p));
 		p += n;
 	}
 	if (t.is_pg)
 		add_dsn(d, &out, scheme, place, translated_query(&t));
 	else
 		add_mysql_dsns(&t, &out, scheme, start + strlen(scheme), place);
-	out.ignored = doctor_text(d, &t.ignored);
+	out.ignored = buf_text(&t.ignored);
 	return out;
 }

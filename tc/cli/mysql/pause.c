@@ -12,14 +12,12 @@ static const char *table_statement(struct arena *arena, const char *before,
 				   struct bytes table, const char *after)
 {
 	struct buf sql;
-	const char *text;
 
 	buf_init(&sql, &arena->as_mem);
 	buf_put_text(&sql, before);
 	quote_name(&sql, DIALECT_MYSQL, table);
 	buf_put_text(&sql, after);
-	text = buf_text(&sql);
-	return buf_error(&sql) == OK ? text : NULL;
+	return buf_text(&sql);
 }
 
 bool pause_init(struct pause *p, struct admin *a)
@@ -67,10 +65,7 @@ bool pause_init(struct pause *p, struct admin *a)
 					   db_value(&r, 0, 0).data,
 					   " WHERE log_status = 0"),
 	};
-	if (p->lock && p->mark && p->unmark && p->holders)
-		return true;
-	complain("out of memory");
-	return false;
+	return true;
 }
 
 int pause_hold(const struct pause *p, struct admin *a, unsigned lease_ms)

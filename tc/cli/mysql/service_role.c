@@ -78,23 +78,9 @@ static int run_statement(struct admin *a, const char *format, ...)
 	va_start(args, format);
 	buf_vprintf(&sql, format, args);
 	va_end(args);
-	if (buf_error(&sql) != OK || buf_error(&a->cli->out) != OK) {
-		complain("out of memory");
-		return EXIT_FAILED;
-	}
 	return db_command(a->db, buf_text(&sql)) == OK
 		       ? EXIT_OK
 		       : complain_of_database(a, buf_text(&sql));
-}
-
-/* Without memory the command's output fails, and run_statement() then runs nothing. */
-static const char *finish_text(struct admin *a, struct buf *b)
-{
-	const char *text = buf_text(b);
-
-	if (buf_error(b) != OK)
-		a->cli->out.error = E_NOMEM;
-	return text;
 }
 
 static const char *quote_cell(struct admin *a, const struct db_result *r,
@@ -104,18 +90,14 @@ static const char *quote_cell(struct admin *a, const struct db_result *r,
 
 	buf_init(&name, &a->cli->arena.as_mem);
 	quote_name(&name, DIALECT_MYSQL, db_value(r, row, column).data);
-	return finish_text(a, &name);
+	return buf_text(&name);
 }
 
 static const char *quote_account(struct admin *a, const struct db_result *r,
 				 size_t row)
 {
-	struct buf name;
-
-	buf_init(&name, &a->cli->arena.as_mem);
-	buf_printf(&name, "%s@%s", quote_cell(a, r, row, ACCOUNT_USER),
-		   quote_cell(a, r, row, ACCOUNT_HOST));
-	return finish_text(a, &name);
+	return cli_format(a->cli, "%s@%s", quote_cell(a, r, row, ACCOUNT_USER),
+			  quote_cell(a, r, row, ACCOUNT_HOST));
 }
 
 /* Such as "UPDATE (`n`) ON `shop`.`item`". */
@@ -136,7 +118,7 @@ static const char *quote_privilege(struct admin *a,
 		   grants_cell_is(held, row, HELD_TABLE, "")
 			   ? "*"
 			   : quote_cell(a, held, row, HELD_TABLE));
-	return finish_text(a, &sql);
+	return buf_text(&sql);
 }
 
 static int read_grants(struct admin *a, struct grants *g)
@@ -452,7 +434,7 @@ static void print_result(struct admin *a, const struct grants *g,
 		}
 		json_end(&j);
 		json_text_or_null(&j, "other_writers",
-				  bytes_of(finish_text(a, &writers)));
+				  bytes_of(buf_text(&writers)));
 		json_end(&j);
 		buf_put_char(&c->out, '\n');
 		return;
@@ -469,7 +451,7 @@ static void print_result(struct admin *a, const struct grants *g,
 	if (writers.len > 0) {
 		buf_put_text(&c->out,
 			     "These logins can still write directly: ");
-		put_safe(&c->out, bytes_of(finish_text(a, &writers)));
+		put_safe(&c->out, bytes_of(buf_text(&writers)));
 		buf_put_text(&c->out, "\n");
 	}
 	buf_put_text(
@@ -491,10 +473,6 @@ int service_role_install(struct admin *a, const char *const *names,
 	while (names[n])
 		n++;
 	logins = arena_array(arena, n + 1, sizeof *logins);
-	if (!logins) {
-		complain("out of memory");
-		return EXIT_FAILED;
-	}
 	if (grants_activate_all_roles(a->db, arena, &activates_all) != OK)
 		return complain_of_database(a, "reading the server's settings");
 	if (activates_all)
@@ -534,10 +512,6 @@ static int drop_role_if_unused(struct admin *a,
 		arena, db_value(accounts, row, ACCOUNT_SERVICE_ROLE).data);
 	struct db_result r;
 
-	if (!login || !role) {
-		complain("out of memory");
-		return EXIT_FAILED;
-	}
 	if (capture_query(
 		    a->db,
 		    "SELECT 1 FROM (SELECT User FROM mysql.db UNION SELECT User FROM mysql.tables_priv"

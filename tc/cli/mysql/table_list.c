@@ -168,8 +168,7 @@ int table_list_install(struct admin *a, const char *const *tables,
 			buf_printf(&missing, "%s%s", missing.len ? "," : "",
 				   *t);
 	}
-	if (names.len == 0 || names.len > LISTED_BYTES_MAX ||
-	    buf_error(&names) != OK || buf_error(&missing) != OK) {
+	if (names.len == 0 || names.len > LISTED_BYTES_MAX) {
 		complain(
 			"--tables needs from one name to %d bytes of them, or '*' for every table",
 			LISTED_BYTES_MAX);
@@ -207,16 +206,14 @@ static const char cascades_sql[] =
 	" MAX(UPDATE_RULE IN ('CASCADE', 'SET NULL')) FROM information_schema.REFERENTIAL_CONSTRAINTS"
 	" WHERE CONSTRAINT_SCHEMA = DATABASE() AND UNIQUE_CONSTRAINT_SCHEMA = DATABASE() GROUP BY 1, 2";
 
-static int add_unlisted_child(struct check_verdict *v, struct bytes child,
-			      struct arena *arena)
+static void add_unlisted_child(struct check_verdict *v, struct bytes child,
+			       struct arena *arena)
 {
 	struct check_reason *why = arena_alloc(arena, sizeof *why);
 	struct buf when;
 
 	buf_init(&when, &arena->as_mem);
 	buf_printf(&when, "if it cascades to %.*s", SPAN(child));
-	if (!why || buf_error(&when) != OK)
-		return E_NOMEM;
 	*why = (struct check_reason){
 		.next = v->reasons,
 		.code = "unlisted_child",
@@ -227,7 +224,6 @@ static int add_unlisted_child(struct check_verdict *v, struct bytes child,
 	v->reasons = why;
 	if (v->state == CHECK_PROTECTED)
 		v->state = CHECK_PARTLY;
-	return OK;
 }
 
 int table_list_apply(struct db *db, struct arena *arena,
@@ -262,12 +258,11 @@ int table_list_apply(struct db *db, struct arena *arena,
 			    listed_tables_have(names, child))
 				continue;
 			if (value_number(db_value(&cascades, k, 2)) > 0)
-				rc = add_unlisted_child(
-					&t->writes[CHECK_DELETE], child, arena);
-			if (rc == OK &&
-			    value_number(db_value(&cascades, k, 3)) > 0)
-				rc = add_unlisted_child(
-					&t->writes[CHECK_UPDATE], child, arena);
+				add_unlisted_child(&t->writes[CHECK_DELETE],
+						   child, arena);
+			if (value_number(db_value(&cascades, k, 3)) > 0)
+				add_unlisted_child(&t->writes[CHECK_UPDATE],
+						   child, arena);
 		}
 	}
 	return rc;

@@ -180,8 +180,8 @@ static int delete_old_rows(const struct purge_run *p,
 	buf_init(&label, &p->cli->arena.as_mem);
 	put_safe(&label, bytes_of(t->full_name));
 	progress_begin(&bar, p->cli, buf_text(&label), total);
-	arena_init(&arenas[0], &mem_heap, 0);
-	arena_init(&arenas[1], &mem_heap, 0);
+	arena_init(&arenas[0], &cli_mem, 0);
+	arena_init(&arenas[1], &cli_mem, 0);
 	while (!cursor.is_done) {
 		struct arena *arena = &arenas[portions % 2];
 		const uint64_t began_ms = clock_ms();

@@ -73,8 +73,6 @@ int purge_find_tables(struct db *db, bool all_databases, struct arena *arena,
 	if (rc != OK)
 		return rc;
 	items = arena_array(arena, r.n_rows + 1, sizeof *items);
-	if (!items)
-		return E_NOMEM;
 	for (size_t i = 0; i < r.n_rows; i++) {
 		struct purge_table *t = &items[i];
 		const uint64_t kind = value_number(db_value(&r, i, 0));
@@ -88,8 +86,6 @@ int purge_find_tables(struct db *db, bool all_databases, struct arena *arena,
 		buf_init(&name, &arena->as_mem);
 		buf_printf(&name, "%.*s.%.*s", SPAN(t->schema), SPAN(t->name));
 		t->full_name = buf_text(&name);
-		if (buf_error(&name) != OK)
-			return E_NOMEM;
 		for (size_t k = 0; k < i; k++)
 			if (holds_results_of(t, &items[k]))
 				t->barrier = &items[k];
@@ -212,8 +208,7 @@ static int select_old_keys(struct db *db, const struct purge_table *t,
 	buf_printf(&sql, " ORDER BY %s LIMIT %d", l->key_list,
 		   PURGE_PORTION_ROWS);
 	stmt.sql = buf_bytes(&sql);
-	return buf_error(&sql) == OK ? db_exec(db, &stmt, arena, keys)
-				     : E_NOMEM;
+	return db_exec(db, &stmt, arena, keys);
 }
 
 /* Checks the age again: after another purge, a new row may have taken the key. */
@@ -259,7 +254,7 @@ static int delete_keys(struct db *db, const struct purge_table *t,
 		buf_printf(&sql, " AND %s BETWEEN $1 AND $%zu", l->key[0],
 			   stmt.n_params - l->n_key + 1);
 	stmt.sql = buf_bytes(&sql);
-	return buf_error(&sql) == OK ? db_exec(db, &stmt, arena, out) : E_NOMEM;
+	return db_exec(db, &stmt, arena, out);
 }
 
 int purge_portion(struct db *db, const struct purge_table *t, uint64_t before_s,

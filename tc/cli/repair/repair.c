@@ -2,6 +2,7 @@
 
 #include "base/hash.h"
 #include "rm-agent/at/resource/undoing.h"
+#include "tc/cli/memory.h"
 #include "tc/cli/repair/seata_record.h"
 #include "undo/undo_log.h"
 
@@ -180,8 +181,8 @@ static int inspect_step(struct undoing *u)
 	if (rc != OK)
 		return rc;
 	buf_put(&run->repair->difference, buf_bytes(run->result.detail));
-	run->complete = buf_error(&run->repair->difference) == OK;
-	return run->complete ? ROLL_BACK : E_NOMEM;
+	run->complete = true;
+	return ROLL_BACK;
 }
 
 static int apply_step(struct undoing *u)
@@ -222,7 +223,7 @@ static int run_step(struct repair_run *run, int (*step)(struct undoing *u))
 			       .result = &run->result,
 			       .is_placeholder = seata_record_is_placeholder };
 	for (int try = 0; try < TRIES; try++) {
-		arena_init(&u->arena, &mem_heap, 0);
+		arena_init(&u->arena, &cli_mem, 0);
 		buf_init(&detail, &u->arena.as_mem);
 		buf_clear(&r->error);
 		run->result = (struct agent_result){ .error = &r->error,

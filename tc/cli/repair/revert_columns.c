@@ -39,8 +39,7 @@ static const cJSON *proposed_values(const cJSON *row)
 /* Adds the named column to the row's "selected". E_NOTFOUND: the branch did not change it. */
 static int select_column(const cJSON *row, struct bytes name, struct buf *why)
 {
-	cJSON *selected = cJSON_GetObjectItemCaseSensitive(row, "selected"),
-	      *copy;
+	cJSON *selected = cJSON_GetObjectItemCaseSensitive(row, "selected");
 	const cJSON *columns = cJSON_GetObjectItemCaseSensitive(row, "columns"),
 		    *column;
 	const char *table = string_member(row, "table");
@@ -69,11 +68,9 @@ static int select_column(const cJSON *row, struct bytes name, struct buf *why)
 			return E_INVALID;
 		}
 		cJSON_DeleteItemFromObjectCaseSensitive(selected, own);
-		copy = cJSON_Duplicate(value, true);
-		if (cJSON_AddItemToObject(selected, own, copy))
-			return OK;
-		cJSON_Delete(copy);
-		return E_NOMEM;
+		cJSON_AddItemToObject(selected, own,
+				      cJSON_Duplicate(value, true));
+		return OK;
 	}
 	return E_NOTFOUND;
 }
@@ -85,8 +82,7 @@ int revert_columns_select(cJSON *difference, const char *list, struct buf *why)
 
 	cJSON_ArrayForEach(row, rows)
 	{
-		if (!cJSON_AddObjectToObject(row, "selected"))
-			return E_NOMEM;
+		cJSON_AddObjectToObject(row, "selected");
 	}
 	do {
 		struct bytes name = bytes_of(list);
@@ -120,10 +116,7 @@ int revert_columns_select(cJSON *difference, const char *list, struct buf *why)
 								   "selected");
 		cJSON_DeleteItemFromObjectCaseSensitive(row, "back");
 		cJSON_DeleteItemFromObjectCaseSensitive(row, "back_why");
-		if (!cJSON_AddItemToObject(row, "back", selected)) {
-			cJSON_Delete(selected);
-			return E_NOMEM;
-		}
+		cJSON_AddItemToObject(row, "back", selected);
 	}
 	return OK;
 }

@@ -13,7 +13,7 @@
 /*
  * Replaces "back" in each row of the difference with the listed columns. A name is COLUMN
  * or TABLE.COLUMN. E_INVALID, explained in *why: a name matches no column that the branch
- * changed, or one that cannot be reverted. E_NOMEM. After an error, discard the difference.
+ * changed, or one that cannot be reverted. After an error, discard the difference.
  */
 MUST_CHECK int revert_columns_select(cJSON *difference, const char *list,
 				     struct buf *why);

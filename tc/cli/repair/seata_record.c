@@ -157,8 +157,6 @@ static int find_table(struct translator *x, struct bytes json,
 		if (table_equal(n->table, *out))
 			*out = n->table;
 	n = arena_alloc(x->arena, sizeof *n);
-	if (!n)
-		return E_NOMEM;
 	*n = (struct named_table){ x->tables, json, *out };
 	x->tables = n;
 	return OK;
@@ -202,14 +200,12 @@ static int read_value(struct translator *x, struct seata_field *f,
 		return OK;
 	buf_clear(&x->text);
 	fidelity = seata_value_put(&x->text, f);
-	if (buf_error(&x->text) != OK)
-		return E_NOMEM;
 	if (fidelity == SEATA_EXACT ||
 	    (fidelity == SEATA_LOSSY && f->reading->accept_lossy)) {
 		*out = (struct value){
 			c->class, arena_bytes(x->arena, buf_bytes(&x->text))
 		};
-		return out->data.len == x->text.len ? OK : E_NOMEM;
+		return OK;
 	}
 	*out = (struct value){ VALUE_OTHER, bytes_of(placeholder) };
 	if (fidelity == SEATA_NEEDS_ZONE ||
@@ -271,8 +267,6 @@ static int respell(struct translator *x, const struct table *t,
 	size_t n = 0;
 	int rc;
 
-	if (!params || !as)
-		return E_NOMEM;
 	buf_clear(&x->sql);
 	for (size_t i = 0; i < t->n_columns; i++) {
 		if (!needs_respelling(t, values[i]))
@@ -282,8 +276,8 @@ static int respell(struct translator *x, const struct table *t,
 		as[n++] = t->columns[i].class;
 		put_cast(&x->sql, t, &t->columns[i], n);
 	}
-	if (n == 0 || buf_error(&x->sql) != OK)
-		return buf_error(&x->sql);
+	if (n == 0)
+		return OK;
 	stmt.sql = buf_bytes(&x->sql);
 	stmt.n_params = stmt.n_as = n;
 	rc = db_exec(x->t->db, &stmt, x->arena, &result);
@@ -306,7 +300,7 @@ static struct value *missing_values(struct translator *x, const struct table *t)
 	struct value *values =
 		arena_array(x->arena, t->n_columns, sizeof *values);
 
-	for (size_t i = 0; values && i < t->n_columns; i++)
+	for (size_t i = 0; i < t->n_columns; i++)
 		values[i].type = MISSING;
 	return values;
 }
@@ -369,14 +363,10 @@ static struct tracked_row *find_tracked(struct translator *x,
 			return r;
 	}
 	r = arena_alloc(x->arena, sizeof *r);
-	if (!r)
-		return NULL;
 	*r = (struct tracked_row){ .table = t,
 				   .key = key,
 				   .first = missing_values(x, t),
 				   .last = missing_values(x, t) };
-	if (!r->first || !r->last)
-		return NULL;
 	map_insert(&x->tracked, &r->node, hash);
 	return r;
 }
@@ -388,12 +378,12 @@ static int read_row(struct translator *x, const struct table *t,
 		    struct image_row *out)
 {
 	struct value *values = missing_values(x, t);
-	int rc = values ? read_fields(x, t, fields, placeholder, values)
-			: E_NOMEM;
-	struct tracked_row *r = rc == OK ? find_tracked(x, t, values) : NULL;
+	int rc = read_fields(x, t, fields, placeholder, values);
+	struct tracked_row *r;
 
-	if (!r)
-		return rc == OK ? E_NOMEM : rc;
+	if (rc != OK)
+		return rc;
+	r = find_tracked(x, t, values);
 	for (size_t i = 0; i < t->n_columns; i++) {
 		if (values[i].type == MISSING)
 			values[i] = r->last[i];
@@ -448,7 +438,7 @@ static int read_current(struct translator *x, struct tracked_row *r)
 	struct db_result now;
 	int rc;
 
-	if (!as || sql_select(&x->select, t, &key, 1) != OK)
+	if (sql_select(&x->select, t, &key, 1) != OK)
 		return E_NOMEM;
 	for (size_t i = 0; i < t->n_columns; i++)
 		as[i] = t->columns[i].class;
@@ -490,8 +480,6 @@ static int read_item(struct translator *x, struct bytes json,
 	item->n_after = after.n;
 	item->rows = arena_array(x->arena, before.n + after.n + 1,
 				 sizeof *item->rows);
-	if (!item->rows)
-		return E_NOMEM;
 	rc = find_table(x, seata_json_member(json, "tableName"), &item->table);
 	/* Two placeholders, or the row would pass for unchanged. */
 	for (size_t i = 0; rc == OK && i < before.n; i++)
@@ -563,8 +551,6 @@ int seata_record_translate(struct record *out,
 	json_walk_init(&w, items);
 	while (rc == OK && json_walk(&w, &key, &json)) {
 		*next = arena_alloc(x.arena, sizeof **next);
-		if (!*next)
-			return E_NOMEM;
 		rc = read_item(&x, json, *next);
 		next = &(*next)->next;
 	}

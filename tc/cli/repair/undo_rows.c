@@ -34,8 +34,6 @@ int undo_rows_read(struct undo_rows *out, struct db *db, struct arena *arena,
 	buf_printf(&sql, "SELECT * FROM %s WHERE xid = ", table);
 	quote_param_as(&sql, db_dialect(db), NULL, 1);
 	buf_printf(&sql, " ORDER BY branch_id%s", lock ? " FOR UPDATE" : "");
-	if (buf_error(&sql) != OK)
-		return E_NOMEM;
 	stmt.sql = buf_bytes(&sql);
 	rc = db_exec(db, &stmt, arena, &out->rows);
 	if (rc != OK)

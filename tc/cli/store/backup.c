@@ -52,11 +52,7 @@ struct backup {
 static const char *join_path(struct cli *c, const char *first,
 			     const char *between, const char *second)
 {
-	struct buf path;
-
-	buf_init(&path, &c->arena.as_mem);
-	buf_printf(&path, "%s%s%s", first, between, second);
-	return buf_text(&path);
+	return cli_format(c, "%s%s%s", first, between, second);
 }
 
 static const char *file_of(const struct backup *b, const char *name)
@@ -106,7 +102,7 @@ static int make_temporary(struct backup *b, const char *prefix)
 		&b->cli->arena,
 		bytes_of(join_path(b->cli, prefix, ".", "partial-XXXXXX")));
 
-	if (!name || !mkdtemp(name))
+	if (!mkdtemp(name))
 		return fail_on(prefix);
 	b->dir = name;
 	b->temporary = true;
@@ -163,9 +159,9 @@ static int give_to_owner(const struct backup *b)
 static int publish(struct backup *b, const char *to)
 {
 	char *parent = arena_text(&b->cli->arena, bytes_of(to));
-	int rc = parent ? EXIT_OK : fail_on(to);
+	int rc = EXIT_OK;
 
-	if (rc == EXIT_OK && b->coordinator[0])
+	if (b->coordinator[0])
 		rc = write_private(
 			b->cli, file_of(b, "coordinator"),
 			bytes_of(join_path(b->cli, b->coordinator, "\n", "")));

@@ -57,10 +57,6 @@ static int compact(struct compact *x)
 	int rc;
 
 	buf_printf(&x->path, "%s.compact", buf_text(&x->o.path));
-	if (buf_error(&x->path) != OK) {
-		complain("out of memory; nothing was done");
-		return EXIT_FAILED;
-	}
 	progress_begin(&x->bar, x->o.cli, "compacting",
 		       x->o.size.bytes - x->o.size.free);
 	rc = store_reader_compact(x->o.reader, &watch, &before, &after);

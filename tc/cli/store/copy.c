@@ -62,11 +62,7 @@ static int refuse_location(const char *where, const char *why)
 
 static const char *in_folder(struct side *s, const char *name)
 {
-	struct buf path;
-
-	buf_init(&path, &s->cli->arena.as_mem);
-	buf_printf(&path, "%s/%s", buf_text(&s->folder), name);
-	return buf_text(&path);
+	return cli_format(s->cli, "%s/%s", buf_text(&s->folder), name);
 }
 
 /* The lock that treatyd holds as long as it runs (tc/host/data_dir.h). */
@@ -435,7 +431,7 @@ static int open_snapshot(struct side *s)
 		return EXIT_NOT_FOUND;
 	}
 	s->coordinator = arena_text(&s->cli->arena, view.coordinator);
-	return s->coordinator ? EXIT_OK : EXIT_FAILED;
+	return EXIT_OK;
 }
 
 /* `file` is the side that is not open yet. */

@@ -45,7 +45,7 @@ static int close_line(struct dump *x)
 		x->write_failed = true;
 		return E_IO;
 	}
-	return buf_error(&x->o.cli->out);
+	return OK;
 }
 
 static void put_len(struct dump *x, const char *key, struct bytes data)
@@ -359,7 +359,7 @@ static int dump(struct dump *x)
 	bool whole = true;
 	int rc;
 
-	arena_init(&x->work, &mem_heap, 0);
+	arena_init(&x->work, &cli_mem, 0);
 	progress_begin(&x->bar, x->o.cli, "dumping",
 		       x->number ? 0 : total(&x->o.size));
 	if (isatty(STDOUT_FILENO))

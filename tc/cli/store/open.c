@@ -37,20 +37,16 @@ static int find_path(struct offline *o, const char *where, const char *data_dir)
 		buf_printf(&o->path, "%s/treaty.db", dir);
 	else
 		buf_put_text(&o->path, where);
-	return buf_error(&o->path) == OK ? EXIT_OK : EXIT_FAILED;
+	return EXIT_OK;
 }
 
 /* The lock that treatyd holds as long as it runs (tc/host/data_dir.h). */
 static int take_lock(struct offline *o, bool make)
 {
 	char *copy = arena_text(&o->cli->arena, buf_bytes(&o->path));
-	struct buf path;
+	const char *path = cli_format(o->cli, "%s/lock", dirname(copy));
 
-	buf_init(&path, &o->cli->arena.as_mem);
-	if (copy)
-		buf_printf(&path, "%s/lock", dirname(copy));
-	o->lock = open(buf_text(&path),
-		       O_RDWR | O_CLOEXEC | (make ? O_CREAT : 0), 0600);
+	o->lock = open(path, O_RDWR | O_CLOEXEC | (make ? O_CREAT : 0), 0600);
 	if (o->lock >= 0 && flock(o->lock, LOCK_EX | LOCK_NB) != 0) {
 		complain("a treatyd is using %s; stop it first, or use a copy "
 			 "of its directory",
@@ -58,7 +54,7 @@ static int take_lock(struct offline *o, bool make)
 		return EXIT_REFUSED;
 	}
 	if (o->lock < 0 && make) {
-		complain("%s: %s", buf_text(&path), strerror(errno));
+		complain("%s: %s", path, strerror(errno));
 		return EXIT_FAILED;
 	}
 	return EXIT_OK;

@@ -242,7 +242,7 @@ static int keep(struct cli *c, const struct key_order *o, int fd,
 
 	buf_init(&text, &c->arena.as_mem);
 	put_file(&text, a->json);
-	if (buf_error(&text) != OK || !write_all(fd, buf_bytes(&text))) {
+	if (!write_all(fd, buf_bytes(&text))) {
 		complain("%s: cannot write the key: %s. The key was created; "
 			 "revoke it: treaty key revoke %s %.*s",
 			 o->file, strerror(errno), o->application,

@@ -14,8 +14,6 @@ static int request_page(struct cli *c, const struct url *base,
 
 	buf_init(&u.text, base->text.mem);
 	buf_put(&u.text, buf_bytes(&base->text));
-	if (buf_error(&base->text) != OK)
-		u.text.error = E_NOMEM;
 	url_param(&u, list->cursor, list->from);
 	url_param(&u, "limit", list->limit);
 	return ask(c, &u, NULL, out);

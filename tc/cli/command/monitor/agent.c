@@ -290,8 +290,6 @@ int command_agent_show(struct cli *c, const struct args *a)
 	while (name.len > 0 && strchr(" \t", name.data[name.len - 1]))
 		name.len--;
 	who = arena_text(&c->arena, name);
-	if (!who)
-		rc = EXIT_FAILED;
 	if (rc == EXIT_OK)
 		n = show_meant(c, json_member(answer.json, "agents"), who);
 	/* Scripts wait for an agent by the exit status, so one that has gone is no match. */

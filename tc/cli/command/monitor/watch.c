@@ -345,7 +345,5 @@ int command_watch(struct cli *c, const struct args *a)
 	w.xid = a->n_words ? a->words[0] : NULL;
 	if (!w.xid)
 		w.known = arena_array(&c->arena, LIST_MAX, sizeof *w.known);
-	if (!w.xid && !w.known)
-		return EXIT_FAILED;
 	return watch(&w);
 }

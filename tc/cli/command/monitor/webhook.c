@@ -40,7 +40,7 @@ int command_webhook_test(struct cli *c, const struct args *)
 	struct url u;
 
 	url_init(&u, c, "/api/v1/webhook/test");
-	buf_init(&body, &mem_heap);
+	buf_init(&body, &cli_mem);
 	buf_put_text(&body, "{}");
 	if (c->timeout_ms == 0)
 		c->timeout_ms = PATIENCE_MS;

@@ -209,8 +209,6 @@ static struct bytes status_then_and_now(struct cli *c, const cJSON *result)
 	}
 	if (json_flag(now, "no_agent"))
 		buf_put_text(&text, " (no agent is connected)");
-	if (buf_error(&text) != OK)
-		c->out.error = E_NOMEM;
 	return buf_bytes(&text);
 }
 
@@ -261,14 +259,9 @@ static int request_results(struct cli_job *job, const char *outcome,
 /* The cursor of the next page, in the arena; NULL after the last one. */
 static const char *next_cursor(struct cli *c, const cJSON *page)
 {
-	const char *next;
-
 	if (json_is_null(page, "next"))
 		return NULL;
-	next = arena_text(&c->arena, json_string(page, "next"));
-	if (!next)
-		c->out.error = E_NOMEM;
-	return next;
+	return arena_text(&c->arena, json_string(page, "next"));
 }
 
 /* The results of a finished job; of a large one, only the first refusals. */
@@ -369,8 +362,6 @@ static int put_filter_object(struct cli *c, struct buf *out,
 	url_init(&u, c, "");
 	buf_clear(&u.text);
 	rc = filter_put(&u, filter);
-	if (buf_error(&u.text) != OK)
-		out->error = E_NOMEM;
 	buf_put_char(out, '{');
 	for (at = buf_text(&u.text); rc == EXIT_OK && *at;) {
 		const char *name = at + 1, *value = strchr(name, '=') + 1;
@@ -382,8 +373,10 @@ static int put_filter_object(struct cli *c, struct buf *out,
 		buf_printf(out, "%s\"%.*s\":", *at == '&' ? "," : "",
 			   (int)(value - 1 - name), name);
 		json_put_text(out, bytes_of(decoded));
-		if (!decoded)
-			out->error = E_NOMEM;
+		if (!decoded) {
+			complain("out of memory; nothing was sent");
+			rc = EXIT_FAILED;
+		}
 		curl_free(decoded);
 		at = value + len;
 	}
@@ -432,7 +425,7 @@ static int make_dry_run(struct cli_job *job, const struct order *o,
 	if (rc != EXIT_OK)
 		return rc;
 	job->id = arena_text(&c->arena, json_string(job->state.json, "id"));
-	return job->id ? follow_job(job, "dry run") : EXIT_FAILED;
+	return follow_job(job, "dry run");
 }
 
 static void print_applications_matched(struct cli *c, const cJSON *job)

@@ -256,7 +256,7 @@ static int fetch_all(struct list *l)
 		l->after = arena_text(&l->cli->arena, l->next);
 		if (rc == EXIT_OK && (l->quiet || l->cli->json))
 			rc = cli_flush(l->cli);
-	} while (rc == EXIT_OK && l->next.len > 0 && l->after);
+	} while (rc == EXIT_OK && l->next.len > 0);
 	progress_end(&l->bar);
 	return rc;
 }

@@ -86,13 +86,11 @@ static void cell_scope(struct table *t, const cJSON *session,
 static void cell_holder_session(struct table *t, const cJSON *wait,
 				const char *member)
 {
-	struct buf text;
-
-	buf_init(&text, &t->cli->arena.as_mem);
-	buf_printf(&text, "%llu%s",
-		   (unsigned long long)json_count(wait, member),
-		   json_flag(wait, "holder_idle") ? " (idle)" : "");
-	table_cell(t, buf_bytes(&text));
+	table_cell(t,
+		   bytes_of(cli_format(
+			   t->cli, "%llu%s",
+			   (unsigned long long)json_count(wait, member),
+			   json_flag(wait, "holder_idle") ? " (idle)" : "")));
 }
 
 static const struct table_column edges[] = {

@@ -54,8 +54,6 @@ static void print_document(struct cli *c, const cJSON *machine)
 {
 	char *text = cJSON_Print(json_member(machine, "document"));
 
-	if (!text)
-		c->out.error = E_NOMEM;
 	for (const char *line = text; line;) {
 		const char *end = strchr(line, '\n');
 		struct bytes b = bytes_of(line);

@@ -61,18 +61,16 @@ static int check_order(struct resolve *o)
 
 static int confirm(struct resolve *o)
 {
-	struct buf question;
+	const char *what = o->undo   ? "Restore the before image"
+			   : o->back ? "Write the NEW VALUE column"
+			   : o->keep ? "Keep the current values"
+				     : "Write the values from the file";
 
 	if (o->order.dry_run)
 		return EXIT_OK;
-	buf_init(&question, &o->cli->arena.as_mem);
-	buf_printf(&question, "%s for branch %s of %s?",
-		   o->undo   ? "Restore the before image"
-		   : o->back ? "Write the NEW VALUE column"
-		   : o->keep ? "Keep the current values"
-			     : "Write the values from the file",
-		   o->branch, o->xid);
-	return order_confirm(&o->order, buf_text(&question));
+	return order_confirm(&o->order,
+			     cli_format(o->cli, "%s for branch %s of %s?", what,
+					o->branch, o->xid));
 }
 
 static void put_json(struct json *j, const char *key, const cJSON *value)
@@ -156,11 +154,10 @@ static int select_columns(const struct resolve *o, cJSON *detail)
 	rc = revert_columns_select(detail, o->columns, &why);
 	if (rc == OK)
 		return EXIT_OK;
-	put_safe(&text,
-		 rc == E_NOMEM ? BYTES("out of memory") : buf_bytes(&why));
+	put_safe(&text, buf_bytes(&why));
 	complain("branch %s of %s was not changed: %s", o->branch, o->xid,
 		 buf_text(&text));
-	return rc == E_NOMEM ? EXIT_FAILED : EXIT_REFUSED;
+	return EXIT_REFUSED;
 }
 
 /* What --give-back writes. An agent computes it again if the row has changed since its report. */
@@ -324,8 +321,7 @@ static int prepare_resolution(struct resolve *o, const cJSON *tx,
 		order_json(order, "rows", buf_bytes(&o->rows));
 	else if (seen)
 		order_text(order, "seen", seen);
-	if (buf_error(&o->rows) == OK && buf_error(&o->values) == OK &&
-	    buf_error(&o->cli->out) == OK)
+	if (buf_error(&o->rows) == OK && buf_error(&o->values) == OK)
 		return EXIT_OK;
 	complain("out of memory; nothing was sent");
 	return EXIT_FAILED;
@@ -423,7 +419,7 @@ static bool was_tried(const struct incident_repair *r, struct bytes id)
 
 /* Previews the transaction's dirty branches in the incident's database. The rows' fingerprints
  * guard them; a revision would not outlast the resolution of the first branch. */
-static int add_branches(struct incident_repair *r, const cJSON *tx)
+static void add_branches(struct incident_repair *r, const cJSON *tx)
 {
 	struct cli *c = r->options->cli;
 	const cJSON *branch;
@@ -442,14 +438,10 @@ static int add_branches(struct incident_repair *r, const cJSON *tx)
 		    was_tried(r, json_string(branch, "id")))
 			continue;
 		b = arena_alloc(&c->arena, sizeof *b);
-		if (!b)
-			return E_NOMEM;
 		o = &b->resolve;
 		*o = *r->options; /* whose buffers are empty */
 		o->xid = arena_text(&c->arena, json_string(tx, "xid"));
 		o->branch = arena_text(&c->arena, json_string(branch, "id"));
-		if (!o->xid || !o->branch)
-			return E_NOMEM;
 		*r->end = b;
 		r->end = &b->next;
 		if (!c->json) {
@@ -468,7 +460,6 @@ static int add_branches(struct incident_repair *r, const cJSON *tx)
 				    : prepare_resolution(o, tx, branch);
 		r->n_ready += b->status == EXIT_OK;
 	}
-	return OK;
 }
 
 static int collect_round(struct incident_repair *r)
@@ -494,8 +485,8 @@ static int collect_round(struct incident_repair *r)
 		url_segment(&u,
 			    cJSON_GetStringValue(json_member(entry, "xid")));
 		rc = ask_patiently(c, &u, NULL, &a);
-		if (rc == EXIT_OK && add_branches(r, a.json) != OK)
-			rc = EXIT_FAILED;
+		if (rc == EXIT_OK)
+			add_branches(r, a.json);
 		answer_free(&a);
 		if (rc != EXIT_OK)
 			break;
@@ -712,21 +703,19 @@ static int prepare_retry(struct resolve *o)
 {
 	struct order *order = &o->order;
 	const cJSON *branch = NULL;
-	struct buf reason;
 	struct answer a;
 	int rc = order->dry_run ? EXIT_OK : order_reason(order);
 
 	if (rc != EXIT_OK)
 		return rc;
-	buf_init(&reason, &o->cli->arena.as_mem);
-	buf_printf(&reason, "resolved in the database with --%s%s%s: %s",
-		   o->undo   ? "use-undo"
-		   : o->back ? "give-back"
-		   : o->keep ? "keep-current"
-			     : "values",
-		   o->columns ? "=" : "", o->columns ? o->columns : "",
-		   order->reason ? order->reason : "");
-	order->reason = buf_text(&reason);
+	order->reason =
+		cli_format(o->cli, "resolved in the database with --%s%s%s: %s",
+			   o->undo   ? "use-undo"
+			   : o->back ? "give-back"
+			   : o->keep ? "keep-current"
+				     : "values",
+			   o->columns ? "=" : "", o->columns ? o->columns : "",
+			   order->reason ? order->reason : "");
 	set_action(o, "retry");
 	rc = fetch_branch(o, &a, &branch);
 	if (rc == EXIT_OK)
@@ -787,7 +776,7 @@ static int resolve_in_database(struct resolve *o, const cJSON *tx,
 			    .completed = is_rolled_back(tx),
 			    .xid = arena_text(&o->cli->arena,
 					      json_string(tx, "xid")) };
-	int rc = r.xid ? check_turn(o, tx, branch) : EXIT_FAILED;
+	int rc = check_turn(o, tx, branch);
 
 	if (rc == EXIT_OK && !o->direct.database)
 		return refuse_repair(

@@ -49,10 +49,6 @@ static void put_difference(struct undo *u, struct bytes id)
 			    .branch = arena_text(arena, id) };
 	char seen[REPAIR_SEEN_SIZE];
 
-	if (!r.xid || !r.branch) {
-		u->j.out->error = E_NOMEM;
-		return;
-	}
 	if (!is_rolled_back(u->tx) &&
 	    !is_failed_rollback(u->tx, find_branch(u->tx, id)))
 		return;
@@ -79,10 +75,9 @@ static void read_ours(const struct undo *u, size_t row, size_t n,
 		arena_text(arena, undo_rows_cell(&u->log, row, u->log.branch));
 	struct record record;
 
-	for (size_t i = 0; parts && i < n; i++)
+	for (size_t i = 0; i < n; i++)
 		parts[i] = undo_rows_cell(&u->log, row + i, u->log.info);
-	if (parts && number &&
-	    record_decode(&record, arena, u->xid, strtoull(number, NULL, 10),
+	if (record_decode(&record, arena, u->xid, strtoull(number, NULL, 10),
 			  parts, n, &limits, why) == OK)
 		record_show(out, &record);
 }
@@ -148,7 +143,7 @@ static int read_captured(struct undo *u)
 	struct capture_steps steps;
 	struct db_result result;
 	struct buf rows;
-	int rc = xid ? capture_read_state(u->db, &state) : E_NOMEM;
+	int rc = capture_read_state(u->db, &state);
 
 	if (rc != OK || !capture_is_in_use(state.mode))
 		return rc == OK ? E_NOTFOUND : rc;
@@ -243,9 +238,5 @@ int undo_read(struct cli *c, const struct undo_options *o, const cJSON *tx,
 	json_init(&u.j, out);
 	rc = read_logs(&u);
 	db_free(u.db);
-	if (rc == EXIT_OK && buf_error(out) != OK) {
-		complain("out of memory");
-		return EXIT_FAILED;
-	}
 	return rc;
 }

@@ -1,6 +1,8 @@
 #include "tc/cli/filter.h"
 
+#include "base/decimal.h"
 #include "base/instant.h"
+#include "base/os/clock.h"
 #include "tc/cli/say.h"
 #include "tc/cli/terms.h"
 
@@ -44,23 +46,14 @@ bool filter_given(const struct filter *f)
 
 static int put_max_age(struct url *u, const char *span)
 {
-	char digits[24];
-	struct buf text;
+	char digits[DECIMAL_SIZE];
 	uint64_t ms;
 
 	if (!span)
 		return EXIT_OK;
-	if (!parse_span(span, &ms) || ms == 0) {
-		complain("\"%s\" is not a duration; for example: 500ms, 30s, "
-			 "5m, 2h, 1d",
-			 span);
-		return EXIT_USAGE;
-	}
-	buf_init(&text, u->text.mem);
-	buf_printf(&text, "%llu", (unsigned long long)ms);
-	copy_text(digits, sizeof digits, buf_bytes(&text));
-	buf_fini(&text);
-	url_param(u, "age_ms_max", digits);
+	if (!parse_span(span, &ms) || ms == 0)
+		return refuse_span(span);
+	url_param(u, "age_ms_max", decimal_text(digits, ms));
 	return EXIT_OK;
 }
 
@@ -95,18 +88,10 @@ static bool read_clock_time(const char *text, struct tm *tm, const char **rest)
 	return false;
 }
 
-static uint64_t wall_now_ms(void)
-{
-	struct timespec now;
-
-	(void)clock_gettime(CLOCK_REALTIME, &now);
-	return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
-
 /* A local time is moved back by `days_back`. False also for a date that does not exist. */
 static bool read_typed_time(const char *text, int days_back, uint64_t *wall_ms)
 {
-	const time_t now = (time_t)(wall_now_ms() / 1000);
+	const time_t now = (time_t)(clock_wall_ms() / 1000);
 	const char *zone;
 	struct tm tm, utc;
 	time_t at;
@@ -175,7 +160,7 @@ static bool read_range(struct time_bound range[2], const char *since,
 	range[1] = (struct time_bound){ .name = "until", .text = until };
 	if (!read_bound(&range[0], 0) || !read_bound(&range[1], 0))
 		return false;
-	if (!is_time_of_day(since) || range[0].ms <= wall_now_ms())
+	if (!is_time_of_day(since) || range[0].ms <= clock_wall_ms())
 		return true;
 	return read_bound(&range[1], is_time_of_day(until) &&
 					     range[1].ms >= range[0].ms) &&
@@ -222,7 +207,7 @@ void filter_report_range(struct cli *c, const char *since, const char *until,
 		time_t at;
 
 		if (range[i].is_span)
-			range[i].ms = wall_now_ms() - range[i].ms;
+			range[i].ms = clock_wall_ms() - range[i].ms;
 		at = (time_t)(range[i].ms / 1000);
 		if (range[i].text && localtime_r(&at, &tm) &&
 		    strftime(text, sizeof text, "%Y-%m-%d %H:%M:%S %z", &tm) >

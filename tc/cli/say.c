@@ -70,6 +70,14 @@ bool parse_span(const char *text, uint64_t *ms)
 	return duration_read(bytes_of(text), UINT64_C(365) * 86400000, ms);
 }
 
+int refuse_span(const char *text)
+{
+	complain(
+		"\"%s\" is not a duration; for example: 500ms, 30s, 5m, 2h, 1d",
+		text);
+	return EXIT_USAGE;
+}
+
 /* East Asian wide and emoji take two columns, combining marks none. */
 static size_t code_width(uint32_t code)
 {

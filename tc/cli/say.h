@@ -15,6 +15,8 @@ void put_safe(struct buf *out, struct bytes text);
 void put_span(struct buf *out, uint64_t ms);
 /* The other way round: "500ms", "30s", "3m12s", "2h", "1d", at most a year. */
 bool parse_span(const char *text, uint64_t *ms);
+/* Says that parse_span() has not taken the text. Returns EXIT_USAGE. */
+int refuse_span(const char *text);
 /* How many columns a terminal takes for it. */
 size_t text_width(struct bytes text);
 

@@ -109,7 +109,7 @@ const char *read_new_password(struct cli *c, const char *prompt)
 	return NULL;
 }
 
-static int write_all(int fd, struct bytes text)
+int write_all(int fd, struct bytes text)
 {
 	while (text.len > 0) {
 		ssize_t n = write(fd, text.data, text.len);

@@ -25,4 +25,7 @@ const char *read_new_password(struct cli *c, const char *prompt);
 MUST_CHECK int write_private(struct cli *c, const char *path,
 			     struct bytes text);
 
+/* Writes and fsyncs. 0, or -1 with errno set. */
+MUST_CHECK int write_all(int fd, struct bytes text);
+
 #endif

@@ -65,3 +65,17 @@ int read_object(const char *file, struct buf *out)
 	buf_fini(&why);
 	return EXIT_USAGE;
 }
+
+void put_list(struct json *j, const char *key, const char *text)
+{
+	json_array(j, key);
+	while (*text) {
+		size_t n = strcspn(text, ",");
+
+		if (n > 0)
+			json_text(j, NULL,
+				  (struct bytes){ (const uint8_t *)text, n });
+		text += n + (text[n] == ',');
+	}
+	json_end(j);
+}

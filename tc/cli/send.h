@@ -2,9 +2,10 @@
 #define TC_CLI_SEND_H
 
 /*
- * Files that commands send.
+ * Files and lists that commands send.
  */
 
+#include "base/json.h"
 #include "tc/cli/cli.h"
 
 /* What is in this file, "-" for standard input. EXIT_OK, or EXIT_USAGE after
@@ -13,5 +14,8 @@ MUST_CHECK int read_file(const char *file, struct buf *out);
 /* The JSON object in this file, "-" for standard input. EXIT_OK, or EXIT_USAGE
  * after saying what is wrong. */
 MUST_CHECK int read_object(const char *file, struct buf *out);
+
+/* "read,operate" as an array, without the empty items. */
+void put_list(struct json *j, const char *key, const char *text);
 
 #endif

@@ -1,6 +1,7 @@
 #include "tc/cli/repair/seata_value.h"
 
 #include "base/bytes.h"
+#include "base/decimal.h"
 #include "base/json.h"
 #include "undo/seata_json.h"
 
@@ -208,11 +209,11 @@ static size_t type_number(const struct column *c, int n)
 {
 	const uint8_t *end = c->type.data + c->type.len;
 	const uint8_t *at = memchr(c->type.data, n ? ',' : '(', c->type.len);
-	size_t number = 0;
 
-	while (at && ++at < end && *at >= '0' && *at <= '9')
-		number = number * 10 + (size_t)(*at - '0');
-	return number;
+	if (!at)
+		return 0;
+	at++;
+	return decimal_prefix((struct bytes){ at, (size_t)(end - at) });
 }
 
 /* BIT(1) is a boolean. MySQL's wider ones are big-endian bytes. */

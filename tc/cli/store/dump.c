@@ -1,6 +1,7 @@
 #include "tc/cli/commands.h"
 
 #include "base/credential.h"
+#include "base/decimal.h"
 #include "base/json.h"
 #include "base/lock_key.h"
 #include "tc/cli/progress.h"
@@ -389,14 +390,12 @@ static int dump(struct dump *x)
 static int take_number(struct dump *x, const char *xid)
 {
 	const char *digits = xid ? strrchr(xid, ':') : NULL;
-	char *end = NULL;
 
 	if (!xid)
 		return EXIT_OK;
 	digits = digits ? digits + 1 : xid;
-	x->number = strtoull(digits, &end, 10);
-	if (*digits >= '1' && *digits <= '9' && *end == '\0' &&
-	    x->number <= INT64_MAX)
+	if (*digits != '0' &&
+	    decimal_read(bytes_of(digits), INT64_MAX, &x->number))
 		return EXIT_OK;
 	complain("\"%s\" is neither an xid nor a transaction number", xid);
 	return EXIT_USAGE;

@@ -5,6 +5,7 @@
 #include "tc/cli/command/account/expiry.h"
 #include "tc/cli/say.h"
 #include "tc/cli/secret.h"
+#include "tc/cli/send.h"
 #include "tc/cli/table.h"
 
 #include <stdio.h>
@@ -54,21 +55,6 @@ struct order {
 	const char *label, *scopes, *expires, *file, *reason;
 };
 
-/* "read,operate" as a list. */
-static void put_scopes(struct json *j, const char *text)
-{
-	json_array(j, "scopes");
-	while (*text) {
-		size_t n = strcspn(text, ",");
-
-		if (n > 0)
-			json_text(j, NULL,
-				  (struct bytes){ (const uint8_t *)text, n });
-		text += n + (text[n] == ',');
-	}
-	json_end(j);
-}
-
 static int put_order(struct buf *body, const struct order *o)
 {
 	uint64_t ms = 0;
@@ -89,7 +75,7 @@ static int put_order(struct buf *body, const struct order *o)
 	json_object(&j, NULL);
 	if (o->label)
 		json_text(&j, "label", bytes_of(o->label));
-	put_scopes(&j, o->scopes);
+	put_list(&j, "scopes", o->scopes);
 	if (ms > 0)
 		json_number(&j, "expires_in_ms", ms);
 	if (o->reason)

@@ -5,6 +5,8 @@
 #include "tc/cli/command/account/expiry.h"
 #include "tc/cli/order.h"
 #include "tc/cli/say.h"
+#include "tc/cli/secret.h"
+#include "tc/cli/send.h"
 #include "tc/cli/table.h"
 
 #include <errno.h>
@@ -103,21 +105,6 @@ static int bad_order(const char *what)
 	return EXIT_USAGE;
 }
 
-/* "db1,msg:*" as a list. */
-static void put_resources(struct json *j, const char *text)
-{
-	json_array(j, "resources");
-	while (*text) {
-		size_t n = strcspn(text, ",");
-
-		if (n > 0)
-			json_text(j, NULL,
-				  (struct bytes){ (const uint8_t *)text, n });
-		text += n + (text[n] == ',');
-	}
-	json_end(j);
-}
-
 /* The list goes to stderr, because stdout may be the key file. */
 static int confirm_first_key(struct cli *c, struct key_order *o)
 {
@@ -169,7 +156,7 @@ static int make_body(struct cli *c, struct key_order *o, struct buf *body)
 	json_init(&j, body);
 	json_object(&j, NULL);
 	if (o->resources)
-		put_resources(&j, o->resources);
+		put_list(&j, "resources", o->resources);
 	if (o->own)
 		json_bool(&j, "own_transactions", true);
 	if (o->backoffice)
@@ -196,21 +183,6 @@ static int open_file(const char *path, int *fd)
 				   "another file and mv it over the old one"
 				 : "");
 	return EXIT_FAILED;
-}
-
-static bool write_all(int fd, struct bytes text)
-{
-	while (text.len > 0) {
-		ssize_t n = write(fd, text.data, text.len);
-
-		if (n < 0 && errno != EINTR)
-			return false;
-		if (n > 0) {
-			text.data += n;
-			text.len -= (size_t)n;
-		}
-	}
-	return fsync(fd) == 0;
 }
 
 static void put_file(struct buf *out, const cJSON *key)
@@ -242,7 +214,7 @@ static int keep(struct cli *c, const struct key_order *o, int fd,
 
 	buf_init(&text, &c->arena.as_mem);
 	put_file(&text, a->json);
-	if (!write_all(fd, buf_bytes(&text))) {
+	if (write_all(fd, buf_bytes(&text)) != 0) {
 		complain("%s: cannot write the key: %s. The key was created; "
 			 "revoke it: treaty key revoke %s %.*s",
 			 o->file, strerror(errno), o->application,

@@ -335,12 +335,8 @@ int command_watch(struct cli *c, const struct args *a)
 	const char *timeout = args_text(a, "timeout");
 	uint64_t ms = 0;
 
-	if (timeout && !parse_span(timeout, &ms)) {
-		complain("\"%s\" is not a duration; for example: 500ms, 30s, "
-			 "5m, 2h, 1d",
-			 timeout);
-		return EXIT_USAGE;
-	}
+	if (timeout && !parse_span(timeout, &ms))
+		return refuse_span(timeout);
 	w.end_ms = timeout ? clock_ms() + ms + 1 : 0;
 	w.xid = a->n_words ? a->words[0] : NULL;
 	if (!w.xid)

@@ -1,6 +1,7 @@
 #include "tc/cli/command/operator/job.h"
 
 #include "base/backoff.h"
+#include "base/decimal.h"
 #include "base/json.h"
 #include "tc/cli/commands.h"
 #include "tc/cli/interrupt.h"
@@ -12,7 +13,6 @@
 
 #include <inttypes.h>
 #include <signal.h>
-#include <stdlib.h>
 
 #include <curl/curl.h>
 
@@ -385,13 +385,10 @@ static int put_filter_object(struct cli *c, struct buf *out,
 }
 
 /* *limit stays 0, which selects all, without --limit. */
-static int take_limit(const char *text, size_t *limit)
+static int take_limit(const char *text, uint64_t *limit)
 {
-	if (!text)
-		return EXIT_OK;
-	*limit = strtoul(text, NULL, 10);
-	if (strlen(text) < 5 && text[strspn(text, "0123456789")] == '\0' &&
-	    *limit >= 1 && *limit <= LIMIT_MAX)
+	if (!text ||
+	    (decimal_read(bytes_of(text), LIMIT_MAX, limit) && *limit > 0))
 		return EXIT_OK;
 	complain("--limit must be a number from 1 to %d, not \"%s\"", LIMIT_MAX,
 		 text);
@@ -402,7 +399,7 @@ static int make_dry_run(struct cli_job *job, const struct order *o,
 			const struct filter *filter)
 {
 	struct cli *c = job->cli;
-	size_t limit = 0;
+	uint64_t limit = 0;
 	struct buf body;
 	struct url u;
 	int rc = take_limit(filter->limit, &limit);
@@ -412,7 +409,7 @@ static int make_dry_run(struct cli_job *job, const struct order *o,
 	buf_init(&body, &c->arena.as_mem);
 	buf_printf(&body, "{\"action\":\"%s\",", o->what);
 	if (limit > 0)
-		buf_printf(&body, "\"limit\":%zu,", limit);
+		buf_printf(&body, "\"limit\":%" PRIu64 ",", limit);
 	buf_put_text(&body, "\"filter\":");
 	rc = put_filter_object(c, &body, filter);
 	buf_put_char(&body, '}');

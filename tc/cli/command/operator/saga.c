@@ -269,12 +269,8 @@ static int put_wait(struct json *j, const char *name, const char *span,
 	*ms = 0;
 	if (!span)
 		return EXIT_OK;
-	if (!parse_span(span, ms)) {
-		complain("\"%s\" is not a duration; for example: 500ms, 30s, "
-			 "5m, 2h, 1d",
-			 span);
-		return EXIT_USAGE;
-	}
+	if (!parse_span(span, ms))
+		return refuse_span(span);
 	json_number(j, name, *ms);
 	return EXIT_OK;
 }

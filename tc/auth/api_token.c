@@ -16,7 +16,7 @@ enum token_tag {
 	TOKEN_CREATED = 5,
 	TOKEN_EXPIRES = 6,
 	TOKEN_USED = 7,
-	TOKEN_NO_INHERITED_GRANT = 8,
+	TOKEN_KNOWS_OWNERS = 8,
 };
 
 void api_token_make(char text[API_TOKEN_LEN + 1], uint8_t hash[SECRET_LEN],
@@ -87,7 +87,7 @@ void api_token_record_put(struct buf *out, const struct api_token_record *r)
 	tagged_put_number(out, TOKEN_CREATED, r->created_wall_ms);
 	tagged_put_number(out, TOKEN_EXPIRES, r->expires_wall_ms);
 	tagged_put_number(out, TOKEN_USED, r->used_wall_ms);
-	tagged_put_number(out, TOKEN_NO_INHERITED_GRANT, !r->inherited_grant);
+	tagged_put_number(out, TOKEN_KNOWS_OWNERS, !r->predates_owners);
 }
 
 static bool token_field(struct api_token_record *out, const struct tagged *t)
@@ -115,9 +115,9 @@ static bool token_field(struct api_token_record *out, const struct tagged *t)
 		return tagged_number(t, UINT64_MAX, &out->expires_wall_ms);
 	case TOKEN_USED:
 		return tagged_number(t, UINT64_MAX, &out->used_wall_ms);
-	case TOKEN_NO_INHERITED_GRANT:
+	case TOKEN_KNOWS_OWNERS:
 		ok = tagged_number(t, 1, &v);
-		out->inherited_grant = v == 0;
+		out->predates_owners = v == 0;
 		break;
 	default: /* of a later version */
 		break;
@@ -127,7 +127,7 @@ static bool token_field(struct api_token_record *out, const struct tagged *t)
 
 int api_token_record_get(struct api_token_record *out, struct bytes body)
 {
-	struct api_token_record record = { .inherited_grant = true };
+	struct api_token_record record = { .predates_owners = true };
 	struct reader r;
 	struct tagged t;
 	int rc = tagged_open(&r, body, VERSION);
@@ -143,7 +143,7 @@ int api_token_record_get(struct api_token_record *out, struct bytes body)
 	/* Other tokens steer nothing, or everything by their scope. */
 	if (!(record.scopes & SCOPE_SERVICE) ||
 	    (record.scopes & (SCOPE_OPERATE | SCOPE_ADMIN)))
-		record.inherited_grant = false;
+		record.predates_owners = false;
 	*out = record;
 	return OK;
 }

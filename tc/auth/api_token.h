@@ -13,8 +13,9 @@
  *  - A token does not end with the user who made it: services outlive people.
  *    .created_by says whose tokens to look at.
  *  - The time of its last use is kept roughly: a row each hour at most.
- *  - Under 0.9.0 a service could read and steer any work by its xid. A row that
- *    0.9.0 has written keeps that as .inherited_grant, until its scopes are set.
+ *  - A service token that was stored before work had owners once reached all work.
+ *    .predates_owners marks it until its scopes are set. The mark grants nothing; it
+ *    lets treatyd warn of the loss (tc/host/secret/ended_grants.h).
  */
 
 #include "base/buf.h"
@@ -33,7 +34,7 @@ struct api_token_record {
 	uint64_t created_wall_ms;
 	uint64_t expires_wall_ms; /* from then on it is over; 0: never */
 	uint64_t used_wall_ms;    /* 0: never */
-	bool inherited_grant;
+	bool predates_owners;
 };
 
 /* A new one, and what is kept of it. Wipe the text when it was said. */

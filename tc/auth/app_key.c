@@ -15,7 +15,7 @@ enum key_tag {
 	KEY_CREATED = 7,
 	KEY_EXPIRES = 8,
 	KEY_BACKOFFICE = 9,
-	KEY_NO_INHERITED_GRANT = 10,
+	KEY_KNOWS_OWNERS = 10,
 };
 
 static bool is_text(struct bytes b, size_t max)
@@ -101,7 +101,7 @@ void app_key_record_put(struct buf *out, const struct app_key_record *r)
 	tagged_put_number(out, KEY_CREATED, r->created_wall_ms);
 	tagged_put_number(out, KEY_EXPIRES, r->expires_wall_ms);
 	tagged_put_number(out, KEY_BACKOFFICE, r->backoffice);
-	tagged_put_number(out, KEY_NO_INHERITED_GRANT, !r->inherited_grant);
+	tagged_put_number(out, KEY_KNOWS_OWNERS, !r->predates_owners);
 }
 
 /* A rule that is not understood must not become "no rule, so anything". */
@@ -139,9 +139,9 @@ static bool key_field(struct app_key_record *out, const struct tagged *t)
 		ok = tagged_number(t, 1, &v);
 		out->backoffice = v != 0;
 		break;
-	case KEY_NO_INHERITED_GRANT:
+	case KEY_KNOWS_OWNERS:
 		ok = tagged_number(t, 1, &v);
-		out->inherited_grant = v == 0;
+		out->predates_owners = v == 0;
 		break;
 	case KEY_CREATED_BY:
 		out->created_by = t->bytes;
@@ -158,7 +158,7 @@ static bool key_field(struct app_key_record *out, const struct tagged *t)
 
 int app_key_record_get(struct app_key_record *out, struct bytes body)
 {
-	struct app_key_record record = { .inherited_grant = true };
+	struct app_key_record record = { .predates_owners = true };
 	struct reader r;
 	struct tagged t;
 	int rc = tagged_open(&r, body, VERSION);

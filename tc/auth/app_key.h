@@ -31,7 +31,7 @@ struct app_key_record {
 	size_t n_rules;                        /* 0: all of them */
 	bool own_only;   /* asks about transactions of its application only */
 	bool backoffice; /* reaches the work of every owner */
-	bool inherited_grant; /* as that of api_token.h; a new key ends it */
+	bool predates_owners; /* as that of api_token.h; a new key has none */
 	struct bytes created_by;
 	uint64_t created_wall_ms;
 	uint64_t expires_wall_ms; /* 0: never */

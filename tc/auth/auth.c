@@ -107,8 +107,7 @@ int auth_bearer(struct auth *a, struct bytes text, uint64_t wall_ms,
 		return E_DENIED;
 	*out = (struct actor){ .kind = ACTOR_TOKEN,
 			       .scopes = e->token.scopes,
-			       .name = e->token.label,
-			       .inherited_grant = e->token.inherited_grant };
+			       .name = e->token.label };
 	if (entry)
 		*entry = e;
 	return OK;

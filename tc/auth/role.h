@@ -36,8 +36,6 @@ enum scope {
 	SCOPE_METRICS = 16,
 	SCOPE_BACKOFFICE = 32, /* as service, for the work of every owner */
 	SCOPES_ALL = 63,
-	/* That release takes a stored token with any other scope for damage. */
-	SCOPES_OF_0_9_0 = 15,
 };
 
 enum auth_action {
@@ -68,7 +66,6 @@ struct actor {
 	enum role role;
 	unsigned scopes; /* bits of enum scope */
 	struct bytes name;
-	bool inherited_grant; /* of its token; see api_token.h */
 };
 
 bool auth_allows(const struct actor *who, enum auth_action action);

@@ -85,8 +85,6 @@ static void open_access(struct json *j, const char *side,
 	case BOOK_TOKEN:
 		json_id(j, "id", e->id);
 		keep_put_scopes(j, e->token.scopes);
-		if (e->token.inherited_grant)
-			json_bool(j, "inherited_grant", true);
 		put_expiry(j, e->token.expires_wall_ms);
 		break;
 	default:

@@ -1,7 +1,5 @@
 #include "tc/door/listener.h"
 
-#include "tc/door/keyless.h"
-
 #include "base/hash.h"
 
 #include <stdio.h>
@@ -97,19 +95,12 @@ void listener_flush(void *self)
 
 static bool listener_process(void *self, uint64_t now_ms)
 {
-	struct listener *l = self;
-
-	keyless_process(l->port, now_ms);
-	return streams_process(l->streams, now_ms);
+	return streams_process(((struct listener *)self)->streams, now_ms);
 }
 
 static uint64_t listener_deadline(const void *self)
 {
-	const struct listener *l = self;
-	const uint64_t streams_ms = streams_deadline(l->streams);
-	const uint64_t survey_ms = keyless_deadline(l->port->keyless);
-
-	return streams_ms < survey_ms ? streams_ms : survey_ms;
+	return streams_deadline(((const struct listener *)self)->streams);
 }
 
 static void listener_drain(void *self)
@@ -189,7 +180,6 @@ int listener_init(struct listener *l, const struct stream_options *options,
 
 void listener_fini(struct listener *l)
 {
-	keyless_stop(l->port);
 	streams_free(l->streams);
 	map_fini(&l->connections);
 	arena_fini(&l->arena);

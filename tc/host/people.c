@@ -1,6 +1,7 @@
 #include "tc/host/people.h"
 
 #include "tc/door/keeping.h"
+#include "tc/host/secret/ended_grants.h"
 #include "tc/host/secret/provision.h"
 #include "tc/host/secret/secret_file.h"
 
@@ -288,7 +289,8 @@ int people_start(struct people *p, const struct config *config,
 	const bool has_users = book_count(p->auth->book, BOOK_USER) > 0;
 	int rc = people_tell(p, dir, error);
 
-	keyless_start(loop_port(loop), config->agents.auth_required);
+	keyless_start(loop_port(loop));
+	ended_grants_log(loop_port(loop));
 	/* Before the admin, whose existence ends the first start. */
 	if (rc == OK && has_users)
 		provision_warn_of_ignored(loop_port(loop),

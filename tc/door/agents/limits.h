@@ -32,7 +32,7 @@ struct core;
  * claim any application, so a limit on its xids would protect nothing. */
 static inline enum reach agents_limits_reach(const struct app_key_record *key)
 {
-	if (!key || key->inherited_grant)
+	if (!key)
 		return REACH_XID;
 	return key->backoffice ? REACH_ALL : REACH_OWN;
 }

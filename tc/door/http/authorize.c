@@ -73,9 +73,7 @@ enum reach http_reach(const struct http_call *call)
 
 	if (auth_allows(who, ACTION_OPERATE) || who->scopes & SCOPE_BACKOFFICE)
 		return REACH_ALL;
-	if (!who->inherited_grant)
-		return REACH_OWN;
-	return auth_allows(who, ACTION_READ) ? REACH_ALL : REACH_XID;
+	return REACH_OWN;
 }
 
 enum reach http_read_reach(const struct http_call *call)

@@ -1,7 +1,6 @@
 #include "tc/door/seata/impl.h"
 
 #include "base/log.h"
-#include "tc/door/keyless.h"
 #include "tc/door/seata/signature.h"
 
 /* Registers a client: authenticates it, names its instance and announces it to the core. */
@@ -217,8 +216,6 @@ void client_register(struct client *c, const struct seata_frame *f,
 			 LOG_S("key", c->conn.id.is_signed ? c->conn.id.key_id
 							   : "none"));
 	}
-	if (!c->conn.id.is_signed)
-		keyless_note_connection(c->door->base.port, m->application);
 	c->conn.up = true;
 	stream_know(c->conn.stream);
 	if (m->type == SEATA_JOIN_TM) {

@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
-"""Once a key exists, programs without one are refused, except those that a store of 0.9.0 has served.
+"""Once a key exists, programs without one are refused, except those that the store lists.
 
-usage: keyless.py TREATYD TREATY [--record | PART OF A CASE'S NAME …]
+usage: keyless.py TREATYD TREATY [--record | --record-list | PART OF A CASE'S NAME …]
 
---record writes the fixture; give it the treatyd of 0.9.0.
+--record writes the fixture with a key; give it the treatyd of 0.9.0.
+--record-list writes the one with a list; give it the treatyd of 0.10.0.
 """
 
 import itertools
@@ -23,6 +24,7 @@ sys.dont_write_bytecode = True
 from fixture import World, check, check_equal, free_port, output, select_cases, until  # noqa: E402
 
 FIXTURE = Path(__file__).parents[2] / "fakes/store_0_9_0_keys.tar.xz"
+LIST_FIXTURE = FIXTURE.with_name("store_0_10_0_keyless.tar.xz")
 HELLO, BEGIN, REGISTER, COMMIT, WELCOME = 1, 3, 4, 6, 64
 LIST, XID, NAME, APPLICATION, INSTANCE, MODE, RESOURCE, CLIENT_KEY, TEXT = 1, 2, 4, 5, 6, 9, 10, 12, 21
 REMEDY = "every program needs one: give the application a key (treaty key create)"
@@ -86,15 +88,32 @@ def record(w: World) -> None:
     w.stop(signal.SIGKILL)
     w.start()
     w.stop()
-    with tarfile.open(FIXTURE, "w:xz", format=tarfile.USTAR_FORMAT) as tar:
+    pack(w, FIXTURE)
+
+
+def record_list(w: World) -> None:
+    """0.10.0 lists whom the store of 0.9.0 has served, and stops while it still admits every application."""
+    start_on(w, FIXTURE)
+    until("its transactions name two", lambda: listed(w) == ["nightly", "stock"])
+    check("an idle agent reconnects", not refusal(w, "idle") and w.api("setup")["keyless_survey"])
+    w.stop()
+    pack(w, LIST_FIXTURE)
+
+
+def pack(w: World, fixture: Path) -> None:
+    with tarfile.open(fixture, "w:xz", format=tarfile.USTAR_FORMAT) as tar:
         for path in sorted(Path(w.data).glob("treaty.db*")):
             tar.add(path, path.name)
 
 
-def start_on_the_fixture(w: World, *flags: str) -> None:
+def start_on(w: World, fixture: Path, *flags: str) -> None:
     os.mkdir(w.data, 0o700)
-    output("tar", "--no-same-owner", "-xf", FIXTURE, "-C", w.data)
+    output("tar", "--no-same-owner", "-xf", fixture, "-C", w.data)
     w.start(*flags)
+
+
+def listed(w: World) -> list[str]:
+    return sorted(w.api("setup")["keyless_applications"])
 
 
 def a_refused_agent_backs_off(w: World) -> None:
@@ -157,37 +176,37 @@ def a_key_from_a_file_refuses_strangers(w: World) -> None:
     check("and after a restart", REMEDY in refusal(w, "other"))
 
 
-def an_upgraded_store_admits_what_it_has_served(w: World) -> None:
-    def listed() -> list[str]:
-        return sorted(w.api("setup")["keyless_applications"])
-
-    start_on_the_fixture(w)
-    until("its transactions name two", lambda: listed() == ["nightly", "stock"])
-    check("an idle agent reconnects", not refusal(w, "idle") and "must sign" in refusal(w, "relay"))
-    restart(w)
-    check_equal("the list is stored", listed(), ["idle", "nightly", "stock"])
-    check("the doctor names each", all(f" {name}," in str(doctor(w)) for name in listed()), doctor(w))
+def stored_exceptions_stay_and_get_no_others(w: World) -> None:
+    start_on(w, LIST_FIXTURE)
+    check_equal("the list is loaded", listed(w), ["idle", "nightly", "stock"])
+    check("each is admitted", not any(refusal(w, name) for name in listed(w)))
+    check("nobody else is", REMEDY in refusal(w, "other") and "must sign" in refusal(w, "relay"))
+    check("the doctor names each", all(f" {name}," in str(doctor(w)) for name in listed(w)), doctor(w))
     w.good("key", "create", "stock")
-    check("until it has a key", "must sign" in refusal(w, "stock") and listed() == ["idle", "nightly"])
+    restart(w)
+    check("until it has a key", "must sign" in refusal(w, "stock") and listed(w) == ["idle", "nightly"])
+    restart(w, "--agents-auth=required")
+    check("or keys are required", refusal(w, "nightly"))
     w.stop()
     for command in "check", "dump":
         w.good("store", command, w.data)
 
 
-def an_upgraded_store_that_requires_keys_has_served_nobody(w: World) -> None:
-    start_on_the_fixture(w, "--agents-auth=required")
-    restart(w)
-    check("even its old applications are refused", REMEDY in refusal(w, "nightly"))
+def a_store_with_keys_and_no_list_makes_no_exception(w: World) -> None:
+    start_on(w, FIXTURE)
+    check("its key counts", "must sign" in refusal(w, "relay"))
+    check("even its old applications are refused", REMEDY in refusal(w, "nightly") and listed(w) == [])
 
 
 CASES = (
     a_refused_agent_backs_off,
     the_first_key_is_confirmed_and_refuses_strangers,
     a_key_from_a_file_refuses_strangers,
-    an_upgraded_store_admits_what_it_has_served,
-    an_upgraded_store_that_requires_keys_has_served_nobody,
+    stored_exceptions_stay_and_get_no_others,
+    a_store_with_keys_and_no_list_makes_no_exception,
 )
-for case in [record] if "--record" in sys.argv else select_cases(CASES, sys.argv[3:]):
+RECORDERS = {"--record": record, "--record-list": record_list}
+for case in [RECORDERS[sys.argv[-1]]] if sys.argv[-1] in RECORDERS else select_cases(CASES, sys.argv[3:]):
     world = World(*sys.argv[1:3])
     case(world)
     world.kill()

@@ -400,10 +400,13 @@ def record(w):
             tar.add(path, path.name)
 
 
-def credentials_of_0_9_0_keep_their_grant_until_it_is_removed(w):
-    def findings(**environment):
-        report = json.loads(w.treaty("doctor", "--json", **environment).stdout)
-        return [f for f in report["findings"] if f["code"] == "inherited_grant"]
+def credentials_of_0_9_0_reach_only_their_own_work(w):
+    def restart_for_remedies():
+        """Restarts treatyd, and returns the commands in its warnings."""
+        log = Path(w.folder, "log")
+        log.write_text("")
+        restart(w, "--log-level=warn")
+        return re.findall(r'inherited grant has ended.* command="(.*)"', log.read_text())
 
     w.stop()
     shutil.rmtree(w.data)
@@ -420,30 +423,27 @@ def credentials_of_0_9_0_keep_their_grant_until_it_is_removed(w):
     xid, key, _ = shop.begin("sagas")
     desk.expect(200, "me")  # the first use rewrites the token's row
     shop.begin("sagas")
-    restart(w)
-    agent = Agent(w, "desk", stored["key"])
-    check("they reach new work by its xid", desk.sees(xid) and agent.error("saga_show", xid=xid) == 0)
-    check("a new token does not", not newcomer.sees(xid))
-    desk.expect(404, "sagas/complete", APPROVE | {"business_key": key})
-    check_equal("nor did a key find others' sagas", agent.error("saga_show", business_key=key), NOT_FOUND)
-    desk.expect(200, f"sagas/{shop.begin('sagas')[0]}/complete", APPROVE)
-    check_equal("the list of tokens", w.good("token", "list").count("(inherited grant)"), 2)
-    check_equal("the doctor's findings", [f["status"] for f in findings()], ["problem"] * 3)
-    check_equal("with only the service's token", findings(TREATY_TOKEN=desk.token)[0]["status"], "problem")
-
-    for finding in findings():
-        if finding["command"].startswith("treaty token set"):
-            w.good(*finding["command"].split()[1:])
-    new_key = w.api("applications/desk/keys", {})
-    w.good("key", "revoke", "desk", stored["key"]["key_id"])
-    restart(w)
-    check("the grant is gone", shop.sees(xid) and not desk.sees(xid))
-    check_equal("also the key's", Agent(w, "desk", new_key).error("saga_show", xid=xid), DENIED)
-    check_equal("the doctor's findings", [f["status"] for f in findings()], ["ok"])
+    remedies = restart_for_remedies()
+    check("a token reads only its own work", shop.sees(xid) and not desk.sees(xid))
+    desk.expect(403, f"sagas/{xid}/complete", APPROVE)
+    desk.expect(403, f"transactions/{shop.begin('transactions')[0]}/commit", {})
+    check_equal("so does a key", Agent(w, "desk", stored["key"]).error("saga_show", xid=xid), DENIED)
 
     ids = {token["label"]: token["id"] for token in w.api("tokens")["tokens"]}
-    w.good("token", "set", ids["desk"], "--scope", "backoffice")
+    for_shop, for_desk = (f"treaty token set {ids[label]} --scope backoffice" for label in ("shop", "desk"))
+    for_key = "treaty key create desk --backoffice --out treaty.key"
+    check_equal("the log has each remedy", sorted(remedies), sorted([for_shop, for_desk, for_key]))
+    w.good(*for_desk.split()[1:])
     desk.expect(200, "sagas/complete", APPROVE | {"business_key": key})
+    key_file = Path(w.folder, "treaty.key")
+    w.good(*for_key.split()[1:-1], str(key_file))
+    new_key = dict(re.findall(r"^(\w+) = (.*)$", key_file.read_text(), re.MULTILINE))
+    waiting = shop.begin("sagas")[0]
+    check_equal("the new key reaches all work", Agent(w, "desk", new_key).error("saga_show", xid=waiting), 0)
+
+    w.good("key", "revoke", "desk", stored["key"]["key_id"])
+    w.good("token", "set", ids["shop"], "--scope", "service")
+    check_equal("then the warnings end", restart_for_remedies(), [])
     w.good("token", "set", ids["prometheus"], "--scope", "metrics")
     prometheus = Service(w, "prometheus", token=stored["prometheus"])
     check("monitoring reads no data", "treaty_" in prometheus.expect(200, "/metrics") and not prometheus.sees(xid))
@@ -457,7 +457,7 @@ CASES = [
     a_restricted_key_has_the_limits_of_its_columns,
     a_delivery_to_a_saga_has_its_senders_rights,
     owners_outlast_restarts_completion_and_tombstones,
-    credentials_of_0_9_0_keep_their_grant_until_it_is_removed,
+    credentials_of_0_9_0_reach_only_their_own_work,
 ]
 
 if "--record" in sys.argv:

@@ -531,58 +531,6 @@ static void test_a_call_knows_who_asks(void **state)
 	end();
 }
 
-static const char *cluster_nodes;
-
-static void put_cluster(void *, struct buf *out)
-{
-	buf_printf(out, "{\"nodes\":[%s]}", cluster_nodes);
-}
-
-#define NODE(name, version, state)                                             \
-	"{\"node\":\"" name "\",\"state\":\"" state                            \
-	"\",\"version\":\"" version "\"}"
-#define LEADER NODE("a", "0.10.0", "leader")
-
-static void test_a_new_scope_waits_until_no_node_runs_0_9_0(void **state)
-{
-	static const char metrics[] =
-		"{\"label\":\"p\",\"scopes\":[\"metrics\"]}";
-
-	(void)state;
-	world_port.group = put_cluster;
-	cluster_nodes = LEADER "," NODE("b", "0.9.0", "standby");
-	expect_post("/api/v1/tokens", metrics, 409, "runs 0.9.0");
-	assert_int_equal(book_count(auth()->book, BOOK_TOKEN), 0);
-	expect_post("/api/v1/tokens", "{\"label\":\"p\",\"scopes\":[\"read\"]}",
-		    201, "tty_");
-	expect_post("/api/v1/tokens/1", "{\"scopes\":[\"backoffice\"]}", 409,
-		    "runs 0.9.0");
-	cluster_nodes = LEADER "," NODE("b", "0.9.0", "silent");
-	expect_post("/api/v1/tokens", metrics, 409, "runs 0.9.0");
-	cluster_nodes = "";
-	expect_post("/api/v1/tokens", metrics, 503, "could not be read");
-	cluster_nodes = LEADER "," NODE("b", "0.9.0", "stopped");
-	expect_post("/api/v1/tokens", metrics, 201, "tty_");
-	world_port.group = NULL;
-}
-
-/* As texts, "0.10.0" sorts before "0.9.0". */
-static void test_a_release_with_two_digits_is_newer_than_0_9_0(void **state)
-{
-	static const char metrics[] =
-		"{\"label\":\"p\",\"scopes\":[\"metrics\"]}";
-
-	(void)state;
-	world_port.group = put_cluster;
-	cluster_nodes =
-		NODE("a", "0.10.0", "leader") "," NODE("b", "0.9.0", "standby");
-	expect_post("/api/v1/tokens", metrics, 409, "runs 0.9.0");
-	cluster_nodes = NODE("a", "0.10.0", "leader") "," NODE("b", "0.10.0",
-							       "standby");
-	expect_post("/api/v1/tokens", metrics, 201, "tty_");
-	world_port.group = NULL;
-}
-
 int main(void)
 {
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
@@ -600,8 +548,6 @@ int main(void)
 		TEST(test_without_anybody_in_charge_nothing_is_allowed),
 		TEST(test_a_refusal_says_what_would_do),
 		TEST(test_a_call_knows_who_asks),
-		TEST(test_a_new_scope_waits_until_no_node_runs_0_9_0),
-		TEST(test_a_release_with_two_digits_is_newer_than_0_9_0),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

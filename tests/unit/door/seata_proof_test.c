@@ -150,16 +150,16 @@ static int keep_nothing(void *ctx, const struct effect *effects, size_t n)
 	return OK;
 }
 
-static void test_a_client_that_an_upgraded_store_has_served_stays(void **state)
+static void test_only_a_listed_application_joins_without_a_key(void **state)
 {
-	static struct keyless keyless = { .surveys = true };
+	static struct keyless keyless;
 
 	(void)state;
 	put_key("shop", 1, NULL);
 	w.port.keyless = &keyless;
 	w.port.keep = keep_nothing;
+	keyless_note_key(&w.port, BYTES("old"), true);
 	assert_true(join(&w.tm, SEATA_JOIN_TM, "old", NULL));
-	keyless.surveys = false;
 	assert_true(join(&w.rm, SEATA_JOIN_RM, "old", NULL));
 	assert_false(join(&w.tm, SEATA_JOIN_TM, "new", NULL));
 	keyless_fini(&keyless);
@@ -204,7 +204,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(test_the_digest_is_that_of_seatas_classes),
 		T(test_who_has_a_key_must_sign),
-		T(test_a_client_that_an_upgraded_store_has_served_stays),
+		T(test_only_a_listed_application_joins_without_a_key),
 		T(test_branches_come_behind_the_one_that_signed),
 		T(test_a_keys_limits_count),
 	};

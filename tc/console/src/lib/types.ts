@@ -614,7 +614,6 @@ export interface Token {
 	id: string;
 	label: string;
 	scopes: string[];
-	inherited_grant: boolean;
 	created_by: string;
 	created_at: string | null;
 	expires_at: string | null;
@@ -627,7 +626,6 @@ export interface AppKey {
 	resources: string[] | null;
 	own_transactions: boolean;
 	backoffice: boolean;
-	inherited_grant: boolean;
 	created_by: string;
 	created_at: string | null;
 	expires_at: string | null;

@@ -130,7 +130,7 @@ function Keys({ application, onAdd }: { application: string; onAdd: () => void }
 								<tr key={k.key_id}>
 									<td class="mono">{k.key_id}</td>
 									<td class="mono wrap">{k.resources?.length ? k.resources.join(', ') : t('any')}</td>
-									<td>{k.backoffice ? t('grant.all') : k.inherited_grant ? t('grant.inherited') : t('grant.own')}</td>
+									<td>{k.backoffice ? t('grant.all') : t('grant.own')}</td>
 									<td>{k.created_by}</td>
 									<td>
 										<When at={k.created_at} />

@@ -192,7 +192,6 @@ function ScopesDialog({ token, onDone, onClose }: { token: Token; onDone: () => 
 			onDone={onDone}
 			onClose={onClose}
 		>
-			{token.inherited_grant && <p class="notice warn wrap">{t('token.set.inherited')}</p>}
 			<Scopes scopes={scopes} setScopes={setScopes} />
 		</Form>
 	);
@@ -263,7 +262,7 @@ function Tokens() {
 							{tokens.map((k) => (
 								<tr key={k.id}>
 									<td>{k.label}</td>
-									<td>{[...k.scopes, ...(k.inherited_grant ? [t('grant.inherited')] : [])].join(', ')}</td>
+									<td>{k.scopes.join(', ')}</td>
 									<td>{k.created_by}</td>
 									<td>
 										<When at={k.created_at} />

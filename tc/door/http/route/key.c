@@ -143,7 +143,6 @@ static void put_key(struct json *j, const struct app_key_record *k,
 	json_end(j);
 	json_bool(j, "own_transactions", k->own_only);
 	json_bool(j, "backoffice", k->backoffice);
-	json_bool(j, "inherited_grant", k->inherited_grant);
 	json_text(j, "created_by", k->created_by);
 	view_when(j, "created_at", k->created_wall_ms);
 	view_when(j, "expires_at", k->expires_wall_ms);
@@ -206,10 +205,7 @@ static void put_locked_out(struct json *j, const struct http_api *api,
 /* Whether revoking an application's only key admits programs without one, even unasked. */
 static bool revoking_opens(const struct http_api *api)
 {
-	const struct keyless *keyless = api->port->keyless;
-
-	return !api->agents_must_sign &&
-	       (count_keys(api) == 1 || (keyless && keyless->surveys));
+	return !api->agents_must_sign && count_keys(api) == 1;
 }
 
 struct listing {

@@ -224,8 +224,6 @@ enum http_verdict http_me(const struct http_api *api, struct http_call *call,
 		json_text(&j, "kind", BYTES("token"));
 		json_text(&j, "name", call->actor.name);
 		keep_put_scopes(&j, call->actor.scopes);
-		if (call->actor.inherited_grant)
-			json_bool(&j, "inherited_grant", true);
 	}
 	put_may(&j, &call->actor);
 	json_end(&j);

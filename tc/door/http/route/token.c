@@ -46,7 +46,6 @@ static void put_token(struct json *j, uint64_t id,
 	view_when(j, "expires_at", r->expires_wall_ms);
 	json_bool(j, "expired", api_token_over(r, wall_ms));
 	view_when(j, "used_at", r->used_wall_ms);
-	json_bool(j, "inherited_grant", r->inherited_grant);
 }
 
 struct token_list {
@@ -105,31 +104,6 @@ static bool read_scopes(struct http_call *call, struct http_answer *answer,
 		*scopes |= scope;
 	}
 	return true;
-}
-
-/* A node of 0.9.0 could not load the store with a newer scope, and so could not take over. */
-static bool cluster_knows_scopes(const struct http_api *api,
-				 struct http_call *call,
-				 struct http_answer *answer, unsigned scopes)
-{
-	struct bytes node;
-	int rc;
-
-	if (!(scopes & ~(unsigned)SCOPES_OF_0_9_0))
-		return true;
-	rc = door_find_old_node(api->port, call->arena, &node);
-	if (rc == E_NOMEM)
-		(void)http_no_memory(answer);
-	else if (rc != OK)
-		http_problem(
-			answer, PROBLEM_STORE,
-			"the cluster's nodes could not be read, so it is unknown whether all of them know this scope; nothing was done, try again");
-	else if (node.len > 0)
-		http_problem(
-			answer, PROBLEM_WRONG_STATE,
-			"the node %.*s runs 0.9.0, which cannot open a store with the scope metrics or backoffice; nothing was done, so upgrade that node first",
-			SHORT(node));
-	return rc == OK && node.len == 0;
 }
 
 static bool label_good(struct http_call *call, struct http_answer *answer,
@@ -201,8 +175,7 @@ enum http_verdict http_token_add(const struct http_api *api,
 	call->secret = true;
 	if (!body_read(call, answer, members, ARRAY_LEN(members), &n) ||
 	    !label_good(call, answer, n.label) ||
-	    !read_scopes(call, answer, n.scopes, &r.scopes) ||
-	    !cluster_knows_scopes(api, call, answer, r.scopes))
+	    !read_scopes(call, answer, n.scopes, &r.scopes))
 		return HTTP_ANSWERED;
 	r.label = n.label;
 	r.created_by = http_actor(call);
@@ -257,10 +230,9 @@ enum http_verdict http_token_set(const struct http_api *api,
 	id = e->id;
 	r = e->token;
 	r.scopes = 0;
-	r.inherited_grant = false;
+	r.predates_owners = false;
 	if (!body_read(call, answer, set_members, ARRAY_LEN(set_members), &n) ||
-	    !read_scopes(call, answer, n.scopes, &r.scopes) ||
-	    !cluster_knows_scopes(api, call, answer, r.scopes))
+	    !read_scopes(call, answer, n.scopes, &r.scopes))
 		return HTTP_ANSWERED;
 	audit = account_audit(call, "token_set", r.label, n.reason);
 	buf_init(&body, &call->arena->as_mem);

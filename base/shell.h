@@ -1,0 +1,15 @@
+#ifndef BASE_SHELL_H
+#define BASE_SHELL_H
+
+/*
+ * Quotes text for the commands that Treaty prints for an operator to run.
+ *
+ * Pure.
+ */
+
+#include "base/buf.h"
+
+/* Appends the text as one word of a POSIX shell, in quotes unless it is a plain name. */
+void shell_put_word(struct buf *out, struct bytes text);
+
+#endif

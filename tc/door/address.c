@@ -1,5 +1,7 @@
 #include "tc/door/address.h"
 
+#include "base/decimal.h"
+
 #include <arpa/inet.h>
 #include <netinet/in.h>
 
@@ -129,18 +131,12 @@ bool address_in(const struct address_range *range, const struct address *a)
 
 static bool read_prefix(struct bytes text, size_t max, unsigned *prefix)
 {
-	unsigned n = 0;
+	uint64_t n;
 
-	if (text.len == 0 || text.len > 3 ||
-	    (text.len > 1 && text.data[0] == '0'))
+	if (!decimal_is_integer(text) || !decimal_read(text, max, &n))
 		return false;
-	for (size_t i = 0; i < text.len; i++) {
-		if (text.data[i] < '0' || text.data[i] > '9')
-			return false;
-		n = n * 10 + (unsigned)(text.data[i] - '0');
-	}
-	*prefix = n;
-	return n <= max;
+	*prefix = (unsigned)n;
+	return true;
 }
 
 static bool is_clean(const struct address_range *r)

@@ -11,6 +11,8 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "base/decimal.h"
+
 #define BACKLOG 1024
 
 struct address {
@@ -31,16 +33,9 @@ static bool copy_text(char *to, size_t size, const char *from, size_t len)
 
 static bool port_ok(const char *port)
 {
-	unsigned n = 0;
+	uint64_t n;
 
-	for (const char *p = port; *p; p++) {
-		if (*p < '0' || *p > '9')
-			return false;
-		n = n * 10 + (unsigned)(*p - '0');
-		if (n > 65535)
-			return false;
-	}
-	return port[0] != '\0';
+	return decimal_read(bytes_of(port), UINT16_MAX, &n);
 }
 
 static bool parse_tcp(const char *text, struct address *a)

@@ -1,6 +1,7 @@
 #include "tc/saga/expr_tree.h"
 
 #include "base/bytes.h"
+#include "base/decimal.h"
 #include "base/utf8.h"
 
 /*
@@ -217,8 +218,7 @@ static const struct expr *index_of(struct parser *p, size_t at,
 		return NULL;
 	if (digits.len > 9)
 		return fail(p, at, "this index is too big");
-	for (size_t i = 0; i < digits.len; i++)
-		e->index = e->index * 10 + (size_t)(digits.data[i] - '0');
+	e->index = decimal_prefix(digits);
 	e->op = EXPR_INDEX;
 	return e;
 }

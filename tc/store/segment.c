@@ -1,5 +1,6 @@
 #include "tc/store/segment.h"
 
+#include "base/decimal.h"
 #include "tc/core/parts/match.h"
 #include "tc/core/parts/summary.h"
 
@@ -458,14 +459,10 @@ static struct segment_digits digits_of(struct bytes text)
 	struct segment_digits d = { .modulus = 1 };
 
 	/* A number has at most 19 digits, and 10^19 still fits. */
-	if (text.len == 0 || text.len > 19)
+	if (text.len > 19 || !decimal_read(text, UINT64_MAX, &d.remainder))
 		return (struct segment_digits){ 0 };
-	for (size_t i = 0; i < text.len; i++) {
-		if (text.data[i] < '0' || text.data[i] > '9')
-			return (struct segment_digits){ 0 };
+	for (size_t i = 0; i < text.len; i++)
 		d.modulus *= 10;
-		d.remainder = d.remainder * 10 + (text.data[i] - (uint64_t)'0');
-	}
 	return d;
 }
 

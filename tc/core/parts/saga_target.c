@@ -1,5 +1,6 @@
 #include "tc/core/parts/saga_target.h"
 
+#include "base/decimal.h"
 #include "base/hash.h"
 #include "base/json.h"
 #include "base/xid.h"
@@ -107,14 +108,7 @@ static int read_payload_member(struct payload_members *m, struct arena *arena,
 static bool read_whole_number(struct bytes digits, uint64_t max, uint64_t *out)
 {
 	*out = 0;
-	for (size_t i = 0; i < digits.len; i++) {
-		uint64_t digit = (uint64_t)digits.data[i] - '0';
-
-		if (digit > 9 || *out > (max - digit) / 10)
-			return false;
-		*out = *out * 10 + digit;
-	}
-	return true;
+	return digits.len == 0 || decimal_read(digits, max, out);
 }
 
 static int make_start(struct request *out, const struct payload_members *m,

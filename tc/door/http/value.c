@@ -1,5 +1,7 @@
 #include "tc/door/http/value.h"
 
+#include "base/decimal.h"
+
 static bool append_digit(uint64_t *n, uint64_t digit, uint64_t max)
 {
 	if (digit > max || *n > (max - digit) / 10)
@@ -10,19 +12,7 @@ static bool append_digit(uint64_t *n, uint64_t digit, uint64_t max)
 
 bool http_number(struct bytes text, uint64_t max, uint64_t *number)
 {
-	uint64_t n = 0;
-
-	if (text.len == 0 || text.len > 20 ||
-	    (text.len > 1 && text.data[0] == '0'))
-		return false;
-	for (size_t i = 0; i < text.len; i++) {
-		uint64_t digit = (uint64_t)text.data[i] - '0';
-
-		if (digit > 9 || !append_digit(&n, digit, max))
-			return false;
-	}
-	*number = n;
-	return true;
+	return decimal_is_integer(text) && decimal_read(text, max, number);
 }
 
 /* What stands behind the "e" of a JSON number; it saturates far beyond the length of

@@ -3,6 +3,8 @@
 #include <errno.h>
 #include <unistd.h>
 
+#include "base/decimal.h"
+
 #include <arpa/inet.h>
 #include <netinet/in.h>
 #include <sys/socket.h>
@@ -16,17 +18,10 @@ struct place {
 
 static bool parse_port(const char *text, uint16_t *port)
 {
-	unsigned n = 0;
+	uint64_t n;
 
-	if (!*text)
+	if (!decimal_read(bytes_of(text), UINT16_MAX, &n))
 		return false;
-	for (; *text; text++) {
-		if (*text < '0' || *text > '9')
-			return false;
-		n = n * 10 + (unsigned)(*text - '0');
-		if (n > 65535)
-			return false;
-	}
 	*port = (uint16_t)n;
 	return true;
 }

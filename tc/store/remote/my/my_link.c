@@ -1,5 +1,7 @@
 #include "tc/store/remote/my/my.h"
 
+#include "base/decimal.h"
+
 /* ---- errors ---- */
 
 #define GRANT                                                                  \
@@ -160,10 +162,9 @@ struct bytes my_shown(const struct remote_result *r, const char *name)
 uint64_t my_number(struct bytes b)
 {
 	bool minus = b.len > 0 && b.data[0] == '-';
-	uint64_t v = 0;
+	uint64_t v = decimal_prefix(
+		minus ? (struct bytes){ b.data + 1, b.len - 1 } : b);
 
-	for (size_t i = minus; i < b.len && b.data[i] != '.'; i++)
-		v = v * 10 + (b.data[i] - '0');
 	return minus ? 0 - v : v;
 }
 

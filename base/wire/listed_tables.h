@@ -20,13 +20,12 @@
  *  - The install keeps the old names in that state for longer than LISTED_VALID_MS, and until
  *    the statements that are running then have ended. A branch on a newly listed table waits
  *    for the row locks that those have left.
- *  - A leader confirms no list while a node of 0.9.0, which would ignore it, could take over.
- *  - After a downgrade or with another store, treatyd lacks the list. So a connected proxy also
+ *  - After a restore or with another store, treatyd lacks the list. So a connected proxy also
  *    needs the confirmation on its own present connection.
  *
  * The report is a MSG_WAITERS with the version in .count, the database's name in .name and the
- * list in .input; treatyd 0.9.0 would close the connection at a new type of message. The reply
- * has treatyd's version in .count, and .existed if it confirms that version.
+ * list in .input. The reply has treatyd's version in .count, and .existed if it confirms that
+ * version.
  *
  * Pure.
  */

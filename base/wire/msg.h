@@ -93,9 +93,9 @@ enum msg_type {
 enum msg_level {
 	/* Of a hand-written agent. It gets no typed payload, and no BYE from a standby. */
 	LEVEL_UNSTATED = 0,
-	LEVEL_RECEIPTS = 9, /* release 0.9.0 */
-	LEVEL_OLDEST = LEVEL_RECEIPTS,
-	LEVEL_OURS = LEVEL_RECEIPTS,
+	/* Of release 0.10.0. Release 0.9.0 states it too; treatyd refuses that by its .version. */
+	LEVEL_OLDEST = 9,
+	LEVEL_OURS = 10,
 };
 
 struct msg {

@@ -203,7 +203,7 @@ enum request_type {
 /* How far a caller reaches beyond its own work; see "Owners". */
 enum reach {
 	REACH_ALL, /* an operator, a back office, or treatyd itself */
-	REACH_XID, /* any work by its xid, but only its own by business key */
+	REACH_XID, /* an agent without a key: any work by its xid, its own by business key */
 	REACH_OWN,
 };
 
@@ -322,7 +322,6 @@ struct request {
 	bool needs_receipt;
 	struct bytes receipts; /* COMMIT: the keys of such work, each a u64 */
 	bool sees_waits;       /* WAITS: the agent can see and end them */
-	bool has_old_node; /* TABLE_LIST: a node that would ignore the list may take over */
 
 	/* REPORT: PHASE_ONE_DONE, …_FAILED, RDONLY, or REGISTERED */
 	enum branch_status report;
@@ -347,8 +346,6 @@ struct request {
 	struct bytes business_key;
 	/* BEGIN, SAGA_START: libtreaty made that key up, for its own retries. */
 	bool generated_key;
-	/* BEGIN: a caller may have chosen that key, or a package made it up (recall.h). */
-	bool doubtful_key;
 	/* SAGA_START: given once by an .application, whatever the machine. BEGIN
 	 * of a plain transaction has the same in .business_key. */
 	struct bytes request_key;

@@ -30,7 +30,7 @@ struct database_total {
 	uint64_t value, raised_ms;
 };
 
-/* It outlives the reports of older agents, which do not look for drains. */
+/* The oldest `treaty at drain` that the database's agents report. */
 struct database_drain {
 	uint8_t text[DRAIN_BYTES_MAX];
 	struct bytes fields[DRAIN_FIELDS]; /* in .text */

@@ -179,7 +179,6 @@ static int handle_begin(struct core *c, const struct request *rq)
 	const char *what;
 	struct answer a;
 	struct gtx *g;
-	uint64_t doubtful_until_ms;
 	int rc = check_begin(c, rq, &what);
 
 	if (rc == E_NOMEM)
@@ -197,8 +196,7 @@ static int handle_begin(struct core *c, const struct request *rq)
 		return request_refuse_full(c, rq, NULL, KEYS_FULL);
 	if (!ids_have(&c->ids, numbers_for(c, rq)))
 		return request_park(c, rq);
-	doubtful_until_ms = recall_put_doubt(c, rq);
-	rc = fx_ok(&c->fx) ? begin_gtx(&g, c, rq) : E_NOMEM;
+	rc = begin_gtx(&g, c, rq);
 	if (rc != OK)
 		return rc;
 	a = answer_about(rq, OK, g);
@@ -213,7 +211,6 @@ static int handle_begin(struct core *c, const struct request *rq)
 	}
 	roll_add(&c->roll, g->party.number, g);
 	request_key_add(c, g);
-	c->recalls.doubtful_until_ms = doubtful_until_ms;
 	timer_set(c, &g->timer, c->now_ms + g->timeout_ms);
 	c->stats.begun++;
 	c->stats.messages += g->kind == KIND_MESSAGE;

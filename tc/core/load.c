@@ -344,9 +344,6 @@ static int load_meta(struct core *c, const struct row *row)
 	if (row->id == META_CHOSEN_KEYS)
 		return record_get_number(&c->recalls.chosen_since_ms,
 					 row->body);
-	if (row->id == META_DOUBTFUL_KEYS)
-		return record_get_number(&c->recalls.doubtful_until_ms,
-					 row->body);
 	if (row->id == META_GAPS)
 		return record_get_numbers(l->gaps, ARRAY_LEN(l->gaps),
 					  &l->n_gaps, row->body);

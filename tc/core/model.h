@@ -64,8 +64,7 @@
 #define META_RELEASED  16 /* when the last hold ended; META_HOLD is in core.h */
 /* Key rows that ended before this time may have keys that no caller chose (recall.h). */
 #define META_CHOSEN_KEYS 32
-/* No begin with a doubtful key came after this time (recall.h). */
-#define META_DOUBTFUL_KEYS 33
+/* 33 is taken: stores of version 0.10.0 may have a time there. */
 
 /* What a reply says; its texts are made when it leaves. */
 struct answer {
@@ -314,7 +313,6 @@ struct recalls {
 	bool store_has_keys;
 	struct key_table_state table; /* as the host last reported it */
 	uint64_t chosen_since_ms;     /* META_CHOSEN_KEYS; 0: no such row */
-	uint64_t doubtful_until_ms;   /* META_DOUBTFUL_KEYS; likewise */
 	/* Of the request that is being handled */
 	struct recall question;
 	const struct recalled *answer; /* NULL: not asked yet */

@@ -13,7 +13,7 @@
 #define WAITING_SIZE (64u << 20) /* bytes of them */
 #define LEAVING_MAX  1024        /* tombstones; then their rows are forced */
 #define RESEND_ROWS_MS                                                         \
-	60000 /* META_CHOSEN_KEYS and META_DOUBTFUL_KEYS move in steps of this length */
+	60000 /* META_CHOSEN_KEYS moves in steps of this length */
 #define KEY_SEED 0x7472656174790002u /* part of the store's format */
 
 /* The name of the key row with a run's answers. It is not UTF-8, so no machine or
@@ -338,26 +338,9 @@ bool recall_refuses_keys(const struct core *c, const struct request *rq)
 			    (key.len > 0 && !request_key_is_for_resend(key));
 	const bool only_chosen = r->chosen_since_ms > 0 &&
 				 r->table.oldest_ms >= r->chosen_since_ms;
-	const bool doubt = rq->doubtful_key ||
-			   (r->doubtful_until_ms > 0 &&
-			    r->table.oldest_ms <= r->doubtful_until_ms);
 
-	return chosen && !doubt && !request_key_is_generated(rq) &&
-	       r->table.max > 0 &&
+	return chosen && !request_key_is_generated(rq) && r->table.max > 0 &&
 	       r->table.count >= r->table.max * (only_chosen ? 1 : 2);
-}
-
-uint64_t recall_put_doubt(struct core *c, const struct request *rq)
-{
-	const uint64_t ends_ms = c->wall_ms + RESEND_ROWS_MS;
-	struct buf body;
-
-	if (!rq->doubtful_key || ends_ms <= c->recalls.doubtful_until_ms)
-		return c->recalls.doubtful_until_ms;
-	buf_init(&body, &c->fx.arena.as_mem);
-	record_put_number(&body, ends_ms + RESEND_ROWS_MS);
-	row_put(c, ROW_META, META_DOUBTFUL_KEYS, fx_take(&c->fx, &body), false);
-	return ends_ms + RESEND_ROWS_MS;
 }
 
 static uint64_t ended_wall_ms(const struct core *c, const struct tomb *tomb)

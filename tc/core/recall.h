@@ -23,8 +23,6 @@
  *    is less than half full. Version 0.9.0 stored up to keys_max such keys. Rows leave in order
  *    and cannot be counted by kind, so while the table may have any, it is full only at twice
  *    keys_max.
- *  - A doubtful key must obey both rules. It stays for tombstone_keep, and no key is refused
- *    while the table may have one. The incident of a full table still opens.
  *
  * Pure.
  */
@@ -58,9 +56,6 @@ MUST_CHECK int recall_answers(struct core *c, struct bytes key,
 
 /* Whether this BEGIN or SAGA_START, whose keys are new, must be refused with KEYS_FULL. */
 bool recall_refuses_keys(const struct core *c, const struct request *rq);
-/* Stages the note that this BEGIN has a doubtful key. Returns the new value of
- * recalls.doubtful_until_ms. */
-uint64_t recall_put_doubt(struct core *c, const struct request *rq);
 #define KEYS_FULL                                                              \
 	"the store has keys_max keys, and forgets none before tombstone_keep; nothing was begun, so raise keys_max"
 

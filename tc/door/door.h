@@ -220,13 +220,7 @@ struct door {
 	void (*close)(void *self);
 };
 
-struct arena;
-
 struct door_lead door_lead(const struct door_port *port);
-/* Sets *name to a node of the cluster that runs 0.9.0 and has not stopped, as JSON in the arena;
- * else it is empty. E_NOMEM; E_UNKNOWN: the nodes could not be read. */
-MUST_CHECK int door_find_old_node(const struct door_port *port,
-				  struct arena *arena, struct bytes *name);
 struct door_kept door_kept(const struct door_port *port);
 
 uint64_t door_peer(enum door_number door, uint64_t serial);

@@ -1,5 +1,7 @@
 #include "tc/saga/run.h"
 
+#include "base/decimal.h"
+
 /*
  * Sagas as code: a fixed state machine whose transitions a service chooses.
  * docs/reference/saga-language.md has the calls.
@@ -33,8 +35,6 @@
  */
 
 #define NAME_BYTES_MAX 255
-/* Tells the code which members of a plan are understood. 0.9.0's packages read it. */
-#define PROTOCOL "2"
 
 enum code_state {
 	CODE_STEP,
@@ -150,16 +150,7 @@ static bool plan_number(const struct val *plan, struct bytes key, uint64_t max,
 	*out = 0;
 	if (v->type != JSON_NUMBER)
 		return v->type == JSON_NULL;
-	for (size_t i = 0; i < v->text.len; i++) {
-		uint64_t digit = (uint64_t)v->text.data[i] - '0';
-
-		if (digit > 9 || *out > (max - digit) / 10) {
-			*out = 0;
-			return false;
-		}
-		*out = *out * 10 + digit;
-	}
-	return true;
+	return decimal_read(v->text, max, out);
 }
 
 static bool planned_limits(const struct val *plan, struct step_limits *out)
@@ -633,7 +624,7 @@ int code_body(struct run *r, const struct task *t, struct bytes *out)
 	val_write(r->frames[0]->data, &body);
 	buf_put_text(&body, ",\"journal\":");
 	code_put_journal(r, step->id, &body);
-	buf_put_text(&body, ",\"protocol\":" PROTOCOL ",\"version\":");
+	buf_put_text(&body, ",\"version\":");
 	val_write(val_member(plan, BYTES("version")), &body);
 	if (r->def->strict)
 		buf_put_text(&body, ",\"strict\":true");

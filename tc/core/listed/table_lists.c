@@ -221,8 +221,7 @@ int handle_table_list(struct core *c, const struct request *rq)
 	if (rc != OK || !fx_ok(&c->fx))
 		return E_NOMEM;
 	a.count = l ? l->version : rq->count;
-	a.existed = !l || (!rq->has_old_node &&
-			   (l->is_clear || !is_unlisted_table_locked(c, l)));
+	a.existed = !l || l->is_clear || !is_unlisted_table_locked(c, l);
 	/* The decisions that have released such locks must be durable, too. */
 	rc = answer_stage(c, &a,
 			  l && l->seq > c->commit_seq ? l->seq : c->commit_seq,

@@ -5,8 +5,8 @@
  * The stored lists of tables, one for each resource that has one. base/wire/listed_tables.h has
  * the rules.
  *
- * A list is a meta row with an id from TABLE_LIST_ROWS up, which 0.9.0 skips. Its body is tagged,
- * version 1: 1 the list's version, 2 the resource, 3 the database's name, 4 the names.
+ * A list is a meta row with an id from TABLE_LIST_ROWS up. Its body is tagged, version 1:
+ * 1 the list's version, 2 the resource, 3 the database's name, 4 the names.
  */
 
 #include "tc/core/model.h"

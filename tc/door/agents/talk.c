@@ -4,7 +4,6 @@
 #include "tc/door/agents/limits.h"
 #include "tc/door/agents/target.h"
 #include "tc/door/agents/wire.h"
-#include "tc/door/keyless.h"
 #include "tc/door/seata/shared.h"
 
 #include <stdio.h>
@@ -153,8 +152,6 @@ static void join(struct agent *a, const struct msg *m, struct event *ev,
 			 LOG_U("resources", m->n_list),
 			 LOG_S("key", a->conn.id.is_signed ? a->conn.id.key_id
 							   : "none"));
-	if (!a->conn.id.is_signed)
-		keyless_note_connection(d->base.port, m->application);
 	note_hello(a, m);
 	welcome(a, m->id, signature);
 }
@@ -242,15 +239,6 @@ static void on_request(struct agent *a, const struct msg *m, struct event *ev)
 				   "program would not see their row locks: "
 				   "write it through libtreaty or the proxy");
 	}
-	if (rc == OK && ev->request.type == RQ_TABLE_LIST) {
-		struct bytes node;
-
-		/* Without the nodes' versions it gives no answer, and the agent asks again. */
-		if (door_find_old_node(d->base.port, &d->base.arena, &node) !=
-		    OK)
-			return;
-		ev->request.has_old_node = node.len > 0;
-	}
 	if (rc == OK && d->base.port->event(d->base.port->ctx, ev) != OK)
 		rc = E_NOMEM;
 	if (rc != OK)
@@ -281,6 +269,14 @@ const char agents_key_is_gone[] =
 	"the application's key was revoked or has expired; put another one "
 	"into the key file";
 
+/* Releases 0.9.0 and 0.10.0 state the same level, so only the version tells them apart. */
+static bool is_too_old(const struct msg *hello)
+{
+	if (hello->level == LEVEL_OLDEST)
+		return bytes_equal(hello->version, BYTES("0.9.0"));
+	return hello->level != LEVEL_UNSTATED && hello->level < LEVEL_OLDEST;
+}
+
 static int on_msg(struct agent *a, const struct msg *m, struct bytes body,
 		  const char **why)
 {
@@ -294,11 +290,10 @@ static int on_msg(struct agent *a, const struct msg *m, struct bytes body,
 		answer(a, MSG_HELLO_WANTED, m->id);
 		return OK;
 	}
-	if (m->type == MSG_HELLO && m->level != LEVEL_UNSTATED &&
-	    m->level < LEVEL_OLDEST) {
+	if (m->type == MSG_HELLO && is_too_old(m)) {
 		turn_away(
 			a, m, E_VERSION,
-			"this agent is older than 0.9.0; upgrade it through 0.9.0, as the changelog describes");
+			"this agent is older than 0.10.0; upgrade it through 0.10.0, as the changelog describes");
 		return OK;
 	}
 	if (!door_lead(d->base.port).ours)

@@ -65,7 +65,6 @@ struct http_call {
 	struct bytes content_length;
 	struct bytes transfer_encoding;
 	struct bytes idempotency_key;
-	struct bytes user_agent;
 	struct bytes traceparent;
 	struct bytes accept_encoding;
 	struct bytes if_none_match;
@@ -79,8 +78,7 @@ struct http_call {
 	/* A header that says where the request ends, or whom it is for, is there
 	 * twice, or two such headers compete: a proxy could read it in another way. */
 	bool ambiguous;
-	bool type_before_length; /* the order of those two headers */
-	bool secure;             /* it came by TLS, here or at our proxy */
+	bool secure; /* it came by TLS, here or at our proxy */
 
 	/* The api's own, from http_admit() on. */
 	struct target parsed;

@@ -9,7 +9,6 @@ every request so far as it did the first time.
 """
 
 import atexit
-import http.client
 import json
 import os
 import shutil
@@ -21,7 +20,6 @@ import urllib.error
 import urllib.request
 import uuid
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
 from pathlib import Path
 
 sys.dont_write_bytecode = True
@@ -46,14 +44,12 @@ os.chmod(w.folder, 0o711)  # the servers run as users of their own
 password = Path(w.folder, "password")
 password.touch(0o600)
 password.write_text("treaty\n")
-GO = "Go-http-client/1.1"
 done = []  # path, body, key, xid
 
 
-def post(path, body, key=None, agent="recall"):
+def post(path, body, key=None):
     headers = {
         "Content-Type": "application/json",
-        "User-Agent": agent,
         "Authorization": "Bearer " + Path(w.data, "token").read_text().strip(),
     }
     if key:
@@ -64,27 +60,6 @@ def post(path, body, key=None, agent="recall"):
             return answer.status, json.load(answer)
     except urllib.error.HTTPError as error:
         return error.code, json.load(error)
-
-
-def begin(agent, body, key):
-    """Sends the head and the body as the packages of 0.9.0 do."""
-    data = json.dumps(body, separators=(",", ":"))
-    headers = {"Content-Type": "application/json", "Content-Length": len(data), "Idempotency-Key": key}
-    headers["Authorization"] = "Bearer " + Path(w.data, "token").read_text().strip()
-    with closing(http.client.HTTPConnection("127.0.0.1", w.http, timeout=90)) as connection:
-        connection.request("POST", "/api/v1/transactions", data, headers | ({"User-Agent": agent} if agent else {}))
-        answer = connection.getresponse()
-        return answer.status, json.load(answer)
-
-
-def made_up():
-    """Begins of 0.9.0's packages for Python, Java and Go."""
-    members = {"application": None, "business_key": None, "name": "pay", "ordered": None, "timeout_ms": None}
-    return (
-        ("", {"name": "pay", "ordered": False}, uuid.uuid4().hex),
-        ("treaty-java", {"name": "pay"}, str(uuid.uuid4())),
-        (GO, members, os.urandom(16).hex()),
-    )
 
 
 def start(store, *more):
@@ -201,40 +176,11 @@ for path, body in ("transactions", {"name": "pay"}), ("messages", message), ("sa
     check(f"a full table refuses a new key for {path}", status == 429 and "keys_max" in answer["detail"], answer)
     check(f"but no resend key for {path}", post(path, body, "tx-resend.1")[0] == 201)
 check("it refuses a business key", post("sagas", saga | {"business_key": "chosen"})[0] == 429)
-for agent, body, key, wanted in (
-    *((*request, 201) for request in made_up()),
-    ("curl/8", {"name": "pay"}, str(uuid.uuid4()), 429),
-    (GO, {"name": "pay"}, os.urandom(16).hex(), 429),
-):
-    status, answer = begin(agent, body, key)
-    check(f"the begin of {agent!r} with {key}", status == wanted, answer)
+check("and a key that looks made up", post("transactions", {"name": "pay"}, str(uuid.uuid4()))[0] == 429)
 check("an old key is still known", post(*done[1][:3])[1]["xid"] == done[1][3])
 check("no key is dropped", stats()["keys"] >= stored > 10, stored)
 w.stop()
 
 start(w.data, "--keys-max", "5", "--tombstone-keep", "1ms")
 until("expired keys make room", lambda: post("transactions", {"name": "pay"}, "later")[0] == 201)
-w.stop()
-
-# Keys that look like those of 0.9.0's packages are kept, and the packages' own take no row.
-w.data = os.path.join(w.folder, "lookalikes")
-start(w.data)
-chosen = [
-    (GO, {"name": "pay"}, os.urandom(16).hex()),
-    (GO, made_up()[2][1] | {"ordered": True}, os.urandom(16).hex()),
-    ("", {"name": "pay"}, uuid.uuid4().hex),
-    ("", {"name": "pay"}, str(uuid.uuid4())),  # TypeScript's, chosen or not
-]
-xids = [begin(*request)[1]["xid"] for request in (*made_up(), *chosen)]
-xids += [post("transactions", {"name": "pay"}, f"push-{i}")[1]["xid"] for i in range(3)]
-for xid in xids:
-    w.decide(xid, "commit")
-until("the chosen keys are in the table", lambda: stats()["keys"] >= len(chosen))
-w.stop()
-start(w.data, "--keys-max", "1")
-check("no made-up key is stored", stats()["keys"] == len(chosen), stats())
-until("an incident names the limit", lambda: "keys_max is 1" in str(w.api("incidents")))
-for request, xid in zip(chosen, xids[3:-3], strict=True):
-    check(f"{request} is remembered", begin(*request)[1].get("xid") == xid)
-check("a key that a package may have made up causes no refusal", post("transactions", {"name": "pay"}, "new")[0] == 201)
 w.stop()

@@ -113,18 +113,6 @@ static void test_holders_and_their_waiters_delay_the_confirmation(void **state)
 	assert_true(report_list(d, 1, "item")->existed);
 }
 
-static void test_beside_an_old_node_a_list_is_enforced_but_not_confirmed(
-	void **state)
-{
-	struct desk *d = *state;
-	struct request rq = list_of(1, "item");
-
-	assert_true(desk_reply(d, desk_ask(d, rq))->existed);
-	rq.has_old_node = true;
-	assert_false(desk_reply(d, desk_ask(d, rq))->existed);
-	assert_int_equal(lock_row(d, "shop.member"), E_UNSUPPORTED);
-}
-
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -133,7 +121,6 @@ int main(void)
 		TEST(test_a_late_report_replaces_no_newer_list),
 		TEST(test_a_list_is_confirmed_once_it_is_durable),
 		TEST(test_holders_and_their_waiters_delay_the_confirmation),
-		TEST(test_beside_an_old_node_a_list_is_enforced_but_not_confirmed),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

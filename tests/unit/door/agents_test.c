@@ -182,14 +182,20 @@ static void join(struct fixture *f)
 
 /* ---- tests ---- */
 
-static void greet(struct fixture *f, uint64_t level)
+static void greet_as(struct fixture *f, uint64_t level, const char *version)
 {
 	struct msg m = hello_msg(NULL, 0);
 
 	m.level = level;
+	m.version = bytes_of(version);
 	sp_disconnect(&f->c);
 	assert_int_equal(sp_connect(&f->c, buf_text(&f->address)), OK);
 	say(f, &m);
+}
+
+static void greet(struct fixture *f, uint64_t level)
+{
+	greet_as(f, level, "");
 }
 
 static void assert_sent_to(struct fixture *f, const char *leader)
@@ -242,19 +248,19 @@ static void test_a_hello_waits_until_it_is_known_who_leads(void **state)
 	assert_sent_to(f, "tcp://c:7090");
 }
 
-static void test_an_agent_before_0_9_0_is_refused(void **state)
+static void test_an_agent_before_0_10_0_is_refused(void **state)
 {
 	struct fixture *f = *state;
 	struct msg m;
 
-	for (uint64_t level = 1; level < 9; level++) {
+	for (uint64_t level = 1; level <= 9; level++) {
 		f->lead.ours = level % 2; /* a standby refuses it too */
-		greet(f, level);
+		greet_as(f, level, level == 9 ? "0.9.0" : "");
 		m = hear(f);
 		assert_int_equal(m.type, MSG_BYE);
 		assert_int_equal(m.err, -E_VERSION);
 		assert_non_null(memmem(m.text.data, m.text.len,
-				       "upgrade it through 0.9.0", 24));
+				       "upgrade it through 0.10.0", 25));
 		assert_int_equal(f->notes.len, 0);
 	}
 	f->lead.ours = true;
@@ -262,6 +268,13 @@ static void test_an_agent_before_0_9_0_is_refused(void **state)
 		greet(f, level);
 		assert_int_equal(hear(f).type, MSG_WELCOME);
 	}
+	greet_as(f, 9, "0.10.0");
+	m = hear(f);
+	assert_int_equal(m.type, MSG_WELCOME);
+	assert_int_equal(m.level, 10);
+	/* A hand-written agent may have any version of its own. */
+	greet_as(f, 10, "0.9.0");
+	assert_int_equal(hear(f).type, MSG_WELCOME);
 }
 
 static void test_each_request_becomes_the_event_it_means(void **state)
@@ -941,7 +954,7 @@ int main(void)
 #define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 	const struct CMUnitTest tests[] = {
 		T(test_each_request_becomes_the_event_it_means),
-		T(test_an_agent_before_0_9_0_is_refused),
+		T(test_an_agent_before_0_10_0_is_refused),
 		T(test_a_standby_names_the_leader),
 		T(test_a_hello_waits_until_it_is_known_who_leads),
 		T(test_a_services_request_is_whole),

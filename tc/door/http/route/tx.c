@@ -39,60 +39,6 @@ static const struct field begin_members[] = {
 	FIELD(struct begin_body, ordered, FIELD_FLAG, false, 0),
 };
 
-/* Whether `key` fits `form`, in which x is a hex digit in lower case. */
-static bool has_form(struct bytes key, const char *form)
-{
-	if (key.len != strlen(form))
-		return false;
-	for (size_t i = 0; i < key.len; i++)
-		if (form[i] == 'x'
-			    ? !memchr("0123456789abcdef", key.data[i], 16)
-			    : key.data[i] != (uint8_t)form[i])
-			return false;
-	return true;
-}
-
-static bool body_has(const struct http_call *call, const char *text)
-{
-	return memmem(call->body.data, call->body.len, text, strlen(text));
-}
-
-/*
- * A package makes up a key for each begin. Those of version 0.9.0 lack the prefix of a resend
- * key, and would fill the key table within hours. A caller can choose a key of the same form,
- * so the form and the User-Agent only raise a doubt. The packages for Java, Go and Python let
- * nobody choose, and each has a mark of its own. That for TypeScript sends both kinds alike.
- */
-static void classify_key(const struct http_call *call, struct request *request)
-{
-	const struct bytes key = call->idempotency_key,
-			   agent = call->user_agent;
-
-	if (has_form(key, "xxxxxxxx-xxxx-4xxx-xxxx-xxxxxxxxxxxx")) {
-		request->generated_key =
-			bytes_equal(agent, BYTES("treaty-java"));
-		request->doubtful_key = agent.len == 0;
-	} else if (agent.len == 0 &&
-		   has_form(key, "xxxxxxxxxxxx4xxxxxxxxxxxxxxxxxxx")) {
-		/* Python's writes the head itself. http.client puts the length first. */
-		request->generated_key =
-			call->type_before_length &&
-			bytes_equal(call->accept_encoding, BYTES("identity")) &&
-			bytes_has_prefix(call->body, BYTES("{\"name\":\"")) &&
-			body_has(call, ",\"ordered\":false");
-		request->doubtful_key = !request->generated_key;
-	} else if (bytes_has_prefix(agent, BYTES("Go-http-client/")) &&
-		   has_form(key, "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx") &&
-		   bytes_has_prefix(call->body, BYTES("{\"application\":")) &&
-		   body_has(call, ",\"business_key\":")) {
-		/* Go's sends all five members, sorted, and null for false. */
-		request->generated_key =
-			body_has(call, ",\"ordered\":null,\"timeout_ms\":");
-		request->doubtful_key =
-			body_has(call, ",\"ordered\":true,\"timeout_ms\":");
-	}
-}
-
 enum http_verdict http_begin(const struct http_api *api, struct http_call *call,
 			     struct http_answer *answer,
 			     struct request *request)
@@ -112,7 +58,6 @@ enum http_verdict http_begin(const struct http_api *api, struct http_call *call,
 				     .ordered = body.ordered,
 				     .business_key = call->idempotency_key,
 				     .traceparent = call->traceparent };
-	classify_key(call, request);
 	/* It only tells one key from the same with another content. */
 	return request->business_key.len == 0 ||
 			       http_content(call, answer, &request->content)
@@ -195,7 +140,7 @@ enum http_verdict http_report(const struct http_api *api,
 
 /* ---- open work (tc/core/decide.h) ---- */
 
-/* The form of the key tells, because an older treatyd would refuse a new member. */
+/* Only the form of its key tells a call from a local transaction. */
 static bool is_call_key(struct bytes key)
 {
 	return key.len == CALL_KEY_LEN &&

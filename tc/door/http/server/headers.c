@@ -36,7 +36,6 @@ static const struct known {
 	KNOWN("Origin", origin),
 	KNOWN(MHD_HTTP_HEADER_CONTENT_TYPE, content_type),
 	KNOWN("Idempotency-Key", idempotency_key),
-	KNOWN(MHD_HTTP_HEADER_USER_AGENT, user_agent),
 	KNOWN("traceparent", traceparent),
 	KNOWN(MHD_HTTP_HEADER_ACCEPT_ENCODING, accept_encoding),
 	KNOWN(MHD_HTTP_HEADER_IF_NONE_MATCH, if_none_match),
@@ -72,8 +71,6 @@ static enum MHD_Result see_header(void *ctx, enum MHD_ValueKind kind,
 	for (size_t i = 0; i < ARRAY_LEN(known); i++) {
 		if (is_named(name, known[i].name)) {
 			keep(h, &known[i], value);
-			if (h->http->content_type.data && h->lengths == 0)
-				h->http->type_before_length = true;
 			return MHD_YES;
 		}
 	}

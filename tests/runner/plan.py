@@ -4,7 +4,8 @@
 usage: plan.py SUITE FOLDER [--without-modes]
 
 Each test runs under cputime.py, which appends to FOLDER/times.txt. The longest ones start first.
-SHARE=N selects the share of the series with that number; the default is all.
+SHARE=N selects one share and the changed tests; the default is all. FOLDER/over_budget.txt then names
+the changed tests that are left out.
 --without-modes leaves out what the suite `modes` runs.
 """
 
@@ -29,17 +30,24 @@ def main(name, folder, *options):
     everything = list_tests(build)
     chosen = tests = suite.select(everything, "--without-modes" in options)
     share = os.environ.get("SHARE") or "all"
+    over_budget = []
     if share != "all" and name in shares.SLOW:
-        sources, changed = Sources(shares.ROOT, build, everything), series.changed_files()
-        chosen = shares.select(name, tests, int(share), costs, lambda test: sources.is_changed(test, changed))
+        # Each suite must divide the one budget alike, and only the preset dev builds every test.
+        dev = shares.ROOT / "build/dev"
+        built = everything if build == dev else list_tests(dev)
+        is_changed = Sources(shares.ROOT, dev, built).is_changed
+        changed, over_budget = shares.fit_changed(built, int(share), costs, series.changes(), is_changed)
+        chosen = shares.select(name, tests, int(share), costs, changed)
+    left_out = [test for test in tests if test not in chosen]
     number = series.number if share == "all" else int(share)
-    # A share's test runs in every fourth series, so the number itself would give it the same half each time.
+    # A share's test runs for every fourth number, so the number itself would give it the same half each time.
     offset = os.environ.get("OFFSET") or (number // SHARES if name in shares.SLOW else number)
 
     folder = Path(folder).resolve()
     folder.mkdir(parents=True, exist_ok=True)
     (folder / "times.txt").write_text("")
-    (folder / "left_out.txt").write_text("".join(test.name + "\n" for test in tests if test not in chosen))
+    (folder / "left_out.txt").write_text("".join(test.name + "\n" for test in left_out))
+    (folder / "over_budget.txt").write_text("".join(t.name + "\n" for t in left_out if suite.key(t) in over_budget))
     launcher = sys.executable, "-IS", Path(__file__).resolve().with_name("cputime.py"), folder / "times.txt"
     with open(folder / "CTestTestfile.cmake", "w") as file:
         for test in chosen:

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The shares together leave nothing out, a changed test always runs, and a test's time includes its servers'.
+"""The shares together leave nothing out, the newest changed tests run, and a test's time includes its servers'.
 
 usage: runner_test.py BUILD [CASE…]
 """
@@ -19,21 +19,21 @@ sys.path += [str(HERE.parent / "clients"), str(HERE.parent / "live/script")]
 import run as clients  # noqa: E402
 import sampling  # noqa: E402
 import shares  # noqa: E402
-from areas import AREAS  # noqa: E402
+from areas import AREAS, selects  # noqa: E402
 from fixture import run_unittests  # noqa: E402
-from series import SHARES  # noqa: E402
+from series import COMMITS, SHARES, Series, git  # noqa: E402
 from sources import Sources  # noqa: E402
 from suites import SLOW, WHOLE, list_tests  # noqa: E402
 
 BUILD = sys.argv[1]
 TESTS, COSTS = list_tests(BUILD), shares.read_costs()
-NUMBERS = range(41, 41 + SHARES)  # any series in a row
+NUMBERS = range(41, 41 + SHARES)  # any numbers in a row
 SOAK_LABELS = {"extra", "soak", "oracle", "tsan"}
 
 
-def share(name, number, costs=COSTS, is_changed=lambda test: False):
+def share(name, number, costs=COSTS, changed=()):
     tests = (SLOW | WHOLE)[name].select(TESTS, without_modes=True)
-    return {test.name for test in shares.select(name, tests, number, costs, is_changed)}
+    return {test.name for test in shares.select(name, tests, number, costs, changed)}
 
 
 class Shares(unittest.TestCase):
@@ -62,7 +62,16 @@ class Shares(unittest.TestCase):
         name = "live/webhook"
         for number in NUMBERS:
             self.assertIn(name, share("long", number, {key: cost for key, cost in COSTS.items() if key != name}))
-            self.assertIn(name, share("long", number, is_changed=lambda test: test.name == name))
+            self.assertIn(name, share("long", number, changed=[name]))
+
+    def test_the_newest_changes_get_the_budget(self):
+        slow = [test.name for name in ("live", "long") for test in SLOW[name].select(TESTS, without_modes=True)]
+        own, new, cheap, costly, old, small, unchanged = slow[:7]
+        minutes = {own: 19, new: 8, cheap: 5, costly: 9, old: 8, small: 7, unchanged: 0}
+        costs = {name: shares.Cost(60 * each, 0, "0" if name == own else "1") for name, each in minutes.items()}
+        changes = [{own, new}, {costly, cheap, new}, {old}, {small}]
+        found = shares.fit_changed(TESTS, 4, costs, changes, lambda test, files: test.name in files)
+        self.assertEqual(found, ([new, cheap, small], [costly, old]))
 
     def test_a_file_changes_the_tests_that_it_belongs_to(self):
         sources = Sources(shares.ROOT, BUILD, TESTS)
@@ -90,6 +99,32 @@ class Shares(unittest.TestCase):
             self.assertTrue((shares.ROOT / prefix).is_dir(), prefix)
             if prefix != "tc/console/":  # CONSOLE=no leaves its tests out
                 self.assertTrue(any(re.fullmatch(pattern, name) for name in slow), prefix)
+
+    def test_each_file_of_the_product_selects_a_slow_test(self):
+        slow = [test.name for suite in SLOW.values() for test in suite.select(TESTS, without_modes=True)]
+        others = "docs/", "packaging/", "samples/", "scripts/", "tests/", "tc/console/"
+        files = git(shares.ROOT, "ls-files", "*.[ch]", "*.sql", "*.py", "*.go", "*.ts", "*.java").split()
+        folders = {os.path.dirname(file) + "/" for file in files if not file.startswith(others)}
+        self.assertIn("tc/auth/", folders)
+        self.assertEqual([each for each in folders if not any(selects([each], name) for name in slow)], [])
+
+
+class History(unittest.TestCase):
+    def test_a_series_has_the_last_commits_and_the_uncommitted_files_newest_first(self):
+        root = self.enterContext(tempfile.TemporaryDirectory())
+        git(root, "init")
+        for number in range(1, COMMITS + 3):
+            Path(root, f"{number}.c").write_text("first")
+            git(root, "add", ".")
+            git(root, "-c", "user.name=test", "-c", "user.email=test@example.com", "commit", "-m", "add")
+            if number == 2:
+                self.assertEqual(Series(root).changed_files(), {"2.c"})
+        Path(root, "1.c").write_text("edited")
+        Path(root, "new.c").touch()
+        series = Series(root)
+        self.assertEqual(series.number, COMMITS + 2)
+        self.assertEqual(series.changes(), [{"1.c", "new.c"}, *({f"{n}.c"} for n in range(COMMITS + 2, 2, -1))])
+        self.assertEqual([series.old_text(name) for name in ("1.c", "3.c")], ["first", ""])
 
 
 class Packages(unittest.TestCase):

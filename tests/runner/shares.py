@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
-"""Divides the slow tests into shares, of which each series of commits runs one.
+"""Divides the slow tests into shares, of which each run of CI has one.
 
 usage: shares.py record [--balance]
 
 `record` copies the times of the suites' last runs into tests/costs.txt, and gives each new test to the
 cheapest share. Run it after `SHARE=all .ci/run`. --balance deals all tests anew, which can make one wait
-for twice the usual number of series.
+longer for its turn.
 """
 
 import re
@@ -23,6 +23,7 @@ HEAD = """# Each test of CI: its CPU seconds with those of its servers, its elap
 # other tests, and its share. Every run has a test marked *, and one that is not listed.
 # `tests/runner/shares.py record` writes this file.
 """
+CHANGED_CPU_S = 20 * 60  # for the changed tests of other shares
 # Every run has a test of each suite, and one of each of these kinds. `make test` has a kill -9.
 NATIVE = [f"live/capture_{name}_native" for name in "reads waits guard direct kept_locks short_paths".split()]
 KINDS = {
@@ -54,12 +55,41 @@ def divides_itself(test):
     return "divided" in test.properties["LABELS"]
 
 
-def select(name, tests, number, costs, is_changed):
-    """Those of a suite's tests that the series with this number runs."""
+def is_in_share(cost, number):
+    """`cost` is None for a test that is not recorded."""
+    return not cost or cost.share in ("*", str(number % SHARES))
+
+
+def fit_changed(tests, number, costs, changes, is_changed):
+    """Returns the keys of the changed tests of other shares: those that fit the budget, and those that do not.
+
+    The budget is for all slow suites together. The newest change gets it first, and of its tests the cheapest.
+    """
+    waiting = {
+        suite.key(test): test
+        for suite in SLOW.values()
+        for test in suite.select(tests, without_modes=True)
+        if not is_in_share(costs.get(suite.key(test)), number)
+    }
+    taken, left_out, budget_s = [], [], CHANGED_CPU_S
+    for files in changes:
+        for key in sorted((key for key, test in waiting.items() if is_changed(test, files)), key=costs.get):
+            del waiting[key]
+            if costs[key].cpu_s <= budget_s:
+                budget_s -= costs[key].cpu_s
+                taken.append(key)
+            else:
+                left_out.append(key)
+    return taken, left_out
+
+
+def select(name, tests, number, costs, changed_keys):
+    """Those of a suite's tests that the run with this number has."""
     if name not in SLOW:
         return tests
-    cost = {test.name: costs.get(SLOW[name].key(test), Cost(0, 0, "*")) for test in tests}
-    chosen = {t.name for t in tests if cost[t.name].share in ("*", str(number % SHARES)) or is_changed(t)}
+    key = SLOW[name].key
+    cost = {test.name: costs.get(key(test), Cost(0, 0, "*")) for test in tests}
+    chosen = {t.name for t in tests if is_in_share(cost[t.name], number) or key(t) in changed_keys}
     for kind in *KINDS.get(name, ()), ".*":
         fitting = [test.name for test in tests if re.fullmatch(kind, test.name)]
         if fitting and chosen.isdisjoint(fitting):

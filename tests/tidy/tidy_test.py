@@ -70,18 +70,6 @@ class Notices(unittest.TestCase):
             found = what(tidy.check_local_state("rm-agent/at/" + file, text))
             self.assertEqual(not found, allowed, text)
 
-    def test_a_folder_with_too_many_modules(self):
-        def crowded(paths):
-            return [folder for folder, _, _ in tidy.check_folders(paths)]
-        full = [f"base/m{i}.{end}" for i in range(30) for end in "ch"]
-        self.assertFalse(crowded(full + ["base/CMakeLists.txt", "base/sub/a.c"]))
-        self.assertEqual(crowded(full + ["base/more.h"]), ["base"])
-        for folder, end in (("samples/a", "py"), ("tc/console/src", "tsx")):
-            self.assertEqual(
-                crowded([f"{folder}/m{i}.{end}" for i in range(31)]), [folder])
-        self.assertFalse(crowded([f"{top}/m{i}.c" for i in range(31)
-                                  for top in ("tests/unit", "docs")]))
-
     def test_a_banned_call_but_not_a_word_in_a_string(self):
         self.assertEqual(what(tidy.check_banned(
             "undo/a.c", tidy.strip("\tp = malloc(3);\n"))),

@@ -2,7 +2,7 @@
 """libtreaty and libtreaty-consume keep the ABI of the last release.
 
 usage: abi.py check SOURCE_DIR BUILD_DIR
-       abi.py record COMMIT       rewrites last_release.abi from that commit
+       abi.py record       rewrites last_release.abi from the last release of tests/releases.py
 
 abidiff compares the debug information of a probe: a library with one variable for
 each exported function, named with its library and symbol version, and one for each
@@ -177,8 +177,8 @@ def check(source, build):
     print(f"{len(variables(old))} functions, types and macros of the last release are unchanged")
 
 
-def record(commit):
-    tree = Path(output(HERE / "release", commit).strip())
+def record():
+    tree = Path(output(HERE / "release").strip())
     abi = describe(tree, exported(tree / "lib" / f"{name}.so" for name in LIBRARIES))
     BASELINE.write_text(ElementTree.tostring(abi, "unicode") + "\n")
 
@@ -187,7 +187,7 @@ if __name__ == "__main__":
     match sys.argv[1:]:
         case ["check", source_dir, build_dir]:
             check(Path(source_dir).resolve(), Path(build_dir).resolve())
-        case ["record", release]:
-            record(release)
+        case ["record"]:
+            record()
         case _:
             sys.exit(__doc__)

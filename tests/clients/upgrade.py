@@ -34,7 +34,8 @@ from cases import FAIL, block, insert, sql, unique  # noqa: E402
 from direct_world import Direct  # noqa: E402
 from fixture import Process, Treatyd, check, check_equal, fetch, free_port, output, until  # noqa: E402
 from receipt_world import exchange  # noqa: E402
-from released import COMMIT, export, upgrade_packages  # noqa: E402
+from released import export, upgrade_packages  # noqa: E402
+from releases import LAST_COMMIT  # noqa: E402
 from world import NATIVE, ROOT, World, native_library  # noqa: E402
 
 SERVICES = {"python": "service-wsgi", "go": "service", "typescript": "service"}
@@ -66,11 +67,10 @@ class Version:
 
 
 def build_versions(build):
-    old = output(ROOT + "/tests/abi/release", COMMIT, timeout=3600)
     targets = ["treatyd", "treaty-proxy", "treaty_cli", *["capture/native/all"] * NATIVE]
-    output("cmake", "--build", old + "/build", "--target", *targets, timeout=3600)
+    old = output(ROOT + "/tests/abi/release", *targets, timeout=3600)
     released, upgraded = (export(Path(ROOT, "build", name)) for name in ("upgrade-from", "upgrade"))
-    return Version(old + "/build", released), Version(build, upgrade_packages(upgraded))
+    return Version(old + "/build/dev", released), Version(build, upgrade_packages(upgraded))
 
 
 def restart(process, program, port):
@@ -130,8 +130,8 @@ class Site:
         for db, port in self.ports.items():
             if db == "postgresql":
                 url, role = world.url("agent"), ["--agent", f"--metrics-listen=127.0.0.1:{port}"]
-            else:  # as `treaty proxy` of that release starts it
-                url, role = world.urls[db], ["--recommended", f"--listen={db}://127.0.0.1:{port}"]
+            else:
+                url, role = world.urls[db], [f"--listen={db}://127.0.0.1:{port}"]
                 env["MYSQL_PROXY_URL"] = url.replace(f":{urlsplit(url).port}/", f":{port}/")
             self.proxies[db] = (
                 Process(
@@ -330,7 +330,7 @@ class Deployment:
         check("rows are undecided", self.captured_rows())
         said = self.install_capture(new)
         # A release's functions keep their version until the first change after it.
-        has_changed = output("git", "-C", ROOT, "diff", "--stat", COMMIT, "--", "capture/*.sql")
+        has_changed = output("git", "-C", ROOT, "diff", "--stat", LAST_COMMIT, "--", "capture/*.sql")
         check("the install upgrades the functions", "upgraded from version" in said or not has_changed, said)
         yield "capture's functions"
         if first is not last:

@@ -7,11 +7,11 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path += [str(ROOT / "tests"), str(ROOT / "tests/live/script")]
 from fixture import output  # noqa: E402
 from libraries import yaml  # noqa: E402
+from releases import unpack  # noqa: E402
 
 CHART = ROOT / "packaging/helm/treaty"
 RECIPES = sorted((ROOT / "packaging/kubernetes").glob("*.yaml"))
 RELEASE, NAMESPACE = "treaty", "shop"
-RELEASED = "a720dfe4"  # 0.9.0
 
 
 def tool(name):
@@ -39,7 +39,7 @@ def render(values, chart=CHART):
 def released_chart(folder):
     """Unpacks the last release's chart below the folder."""
     path = CHART.relative_to(ROOT)
-    output("sh", "-ec", 'git -C "$0" archive "$1" "$2" | tar -x -C "$3"', ROOT, RELEASED, path, folder)
+    unpack(folder, path)
     return folder / path
 
 

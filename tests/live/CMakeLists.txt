@@ -122,6 +122,11 @@ foreach(language python go typescript java c)
                    ${source} ${treaty_BINARY_DIR} docs/guides/${language}.md ${CMAKE_C_COMPILER}
                    ${CMAKE_C_FLAGS})
   set_tests_properties(live/${language}_guide_docs PROPERTIES LABELS live TIMEOUT 600)
+  add_test(NAME live/${language}_released_guide
+           COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/script/released_guide.py
+                   ${source} ${treaty_BINARY_DIR} docs/guides/${language}.md ${CMAKE_C_COMPILER}
+                   ${CMAKE_C_FLAGS})
+  set_tests_properties(live/${language}_released_guide PROPERTIES LABELS extra TIMEOUT 600)
 endforeach()
 # The guide to the mixed shop, and its rivals across an outage of so many seconds.
 foreach(outage 5 60)
@@ -158,6 +163,7 @@ live_script(store_0_6_0 ${treatyd} ${treaty})
 live_script(store_0_7_0 ${treatyd} ${treaty})
 live_script(store_0_8_0 ${treatyd} ${treaty})
 live_script(store_0_9_0 ${treatyd} ${treaty})
+live_script(store_0_10_0 ${treatyd} ${treaty})
 live_script(store_copy ${source} ${treatyd} ${treaty})
 live_script(backup ${source} ${treatyd} ${treaty})
 live_script(hold ${treatyd} ${treaty})

@@ -40,7 +40,7 @@ capture_script(upgrade extra AS live/capture_upgrade_whole)
 capture_script(dump_0_7_0 long)
 capture_script(dump_0_8_0 long)
 capture_script(dump_0_9_0 long)
-capture_script(dump_tags long)
+capture_script(dump_0_10_0 long)
 add_executable(capture_shell shell.c)
 target_link_libraries(capture_shell PRIVATE treaty_agent PkgConfig::PQ)
 capture_script(service_role live ENVIRONMENT CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
@@ -74,7 +74,7 @@ foreach(name hook twins half_done queues routines errors outside)
   capture_script(${name} extra AS mysql/capture_${name} ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)
 endforeach()
 set(native CAPTURE_NATIVE=yes CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
-foreach(name admin agent blockers books ddl deadlocks direct drain dump_0_7_0 dump_0_8_0 dump_0_9_0 dump_tags floor
+foreach(name admin agent blockers books ddl deadlocks direct drain dump_0_7_0 dump_0_8_0 dump_0_9_0 dump_0_10_0 floor
              gates guard kept_locks on_call operations probes reads renames service_role short_paths switch undo
              vacuum waits)
   capture_script(${name} long AS live/capture_${name}_native ENVIRONMENT ${native})

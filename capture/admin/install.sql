@@ -186,15 +186,13 @@ BEGIN
                  WHERE tgrelid = 'treaty_at.recheck'::regclass AND tgenabled = 'A') THEN
     ALTER TABLE treaty_at.recheck ENABLE ALWAYS TRIGGER recheck;
   END IF;
-  -- As make_private() does, but in one statement for each owner. Three functions that only an older
-  -- script defines keep their privileges, because a transaction that runs during the upgrade calls them.
+  -- As make_private() does, but in one statement for each owner.
   FOR item IN
     SELECT string_agg(DISTINCT p.oid::regprocedure::text, ', ') AS routines,
            string_agg(DISTINCT ', ' || grantee, '') AS roles
     FROM pg_proc p LEFT JOIN treaty_at.grantees(p.proacl, p.proowner) grantee ON true
     WHERE p.pronamespace = 'treaty_at'::regnamespace
       AND (p.proname !~ '^(capture|run_as)_' OR p.proacl IS NULL)
-      AND p.proname NOT IN ('has_compat_0_6', 'is_service_member', 'await_for_hook')
     GROUP BY p.proowner
   LOOP
     EXECUTE format('REVOKE ALL ON FUNCTION %s FROM PUBLIC%s', item.routines, item.roles);

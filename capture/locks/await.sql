@@ -116,16 +116,6 @@ BEGIN
                   ELSE 'The holder must end first.' END;
 END $$;
 
--- For a wait that began before an upgrade from version 5.
-CREATE OR REPLACE FUNCTION treaty_at.raise_conflict(
-  holder text, rel regclass, row_name text, why text, advice text, is_job boolean,
-  timed_out boolean, reasons record)
-RETURNS void LANGUAGE plpgsql AS $$
-BEGIN
-  PERFORM treaty_at.raise_row_conflict(holder, rel, NULL, row_name, why, advice, is_job, timed_out,
-                                       reasons);
-END $$;
-
 -- Returns when the holder has released its locks. The waiter may hold row locks that the holder
 -- needs, so it gives way as soon as it blocks the holder or a rollback, or the holder rolls back.
 -- Longer cycles, and those across databases, are invisible here, so a wait that could be part of

@@ -84,13 +84,13 @@ CREATE OR REPLACE FUNCTION treaty_at.hashable_sql(rel regclass, side text, value
 RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
   type regtype;
-  hash bigint;
+  ignored bigint;
 BEGIN
   -- This hashes a NULL of the value's type, without evaluating the value.
   EXECUTE treaty_at.fill($sql$
     SELECT pg_typeof(v), hash_record_extended(ROW(v), 0)
     FROM (SELECT (SELECT {value} FROM (SELECT (NULL::{table}).* LIMIT 0) {side})) typed (v)$sql$,
-    'value', value, 'table', rel::text, 'side', side) INTO type, hash;
+    'value', value, 'table', rel::text, 'side', side) INTO type, ignored;
   -- The hash of an enum is that of an oid, which a dump does not keep.
   IF (SELECT typtype FROM pg_type WHERE oid = treaty_at.base_type(type)) = 'e' THEN
     RETURN format('format(''%%s'', %s)', value);

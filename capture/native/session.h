@@ -14,7 +14,7 @@
  * Must equal the treaty_at.version() of the functions that this library imitates. With
  * any other version installed, the library does nothing.
  */
-#define NATIVE_VERSION 6
+#define NATIVE_VERSION 7
 
 /*
  * The parsed result of treaty_at.native_facts(). All flags are false in a database

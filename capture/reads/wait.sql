@@ -262,7 +262,7 @@ BEGIN
   IF pg_catalog.current_setting('treaty.error', true) <> '' THEN
     RETURN treaty_at.await_failed_plan(plan::jsonb);
   ELSIF treaty_at.is_hooked() THEN
-    RETURN treaty_at.reads_wait(); -- after true, an older client compiles the text, which saves its EXPLAIN
+    RETURN false; -- the extension's executor hook waits
   ELSIF treaty_at.wants_kept_locks() THEN
     PERFORM treaty_at.note_locking(CASE WHEN may_lock AND plan IS NOT NULL
       THEN pg_catalog.jsonb_build_object('plan', plan::jsonb) END, may_lock);

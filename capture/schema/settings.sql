@@ -29,7 +29,7 @@ $$;
 
 -- The version of these functions. Every agent of the stored format works with every version.
 -- NATIVE_VERSION in native/session.h must equal it, or the extension does nothing.
-CREATE OR REPLACE FUNCTION treaty_at.version() RETURNS int LANGUAGE sql STABLE AS 'SELECT 6';
+CREATE OR REPLACE FUNCTION treaty_at.version() RETURNS int LANGUAGE sql STABLE AS 'SELECT 7';
 
 -- The parser serves the database in the modes 'off' and 'starting', and capture in 'on' and
 -- 'stopping'. A switch that was interrupted ends by itself.

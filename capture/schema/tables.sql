@@ -19,8 +19,8 @@ BEGIN
   END IF;
   IF pg_catalog.to_regprocedure('treaty_at.settings()') IS NOT NULL THEN
     installed := pg_catalog.string_to_array(treaty_at.settings() ->> 'format', '.');
-    IF installed > '{1,6}' THEN
-      RAISE 'the schema treaty_at has format %, and this script installs the older 1.6;'
+    IF installed > '{1,7}' THEN
+      RAISE 'the schema treaty_at has format %, and this script installs the older 1.7;'
         ' use a newer treaty',
         treaty_at.settings() ->> 'format' USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;

@@ -23,6 +23,7 @@ from urllib.parse import urlsplit
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "script"))
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", ".."))
 import pg_wire  # noqa: E402
 from fixture import Process, check, check_equal, fetch, free_port, output, select_cases, until  # noqa: E402
 from variant import NATIVE, OFFSET, native_options  # noqa: E402

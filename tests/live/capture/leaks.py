@@ -3,9 +3,10 @@
 
 usage: leaks.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 
-The server must have loaded pg_stat_statements. It reads the script of 0.9.0 from the clone's history.
+The server must have loaded pg_stat_statements. It reads the releases' scripts from the clone's history.
 """
 
+import json
 import re
 import subprocess
 from contextlib import closing
@@ -27,8 +28,9 @@ from capture_world import (
 )
 from native_world import LIBRARY
 from reads_world import agents_round
+from releases import LAST_VERSION, capture_script
 
-RELEASE = "a720dfe4"  # 0.9.0
+UNGUARDED = "0.9.0"  # the last release that shows the images to publications and past row-level security
 SECRET = "078-05-1120"
 SCHEMA = f"""CREATE TABLE customer (id int PRIMARY KEY, tenant text, points int, tax_number text);
 INSERT INTO customer VALUES (1, 'acme', 0, '{SECRET}'), (2, 'acme', 0, 'other');
@@ -51,11 +53,9 @@ def login(db: Database, role: str) -> Session:
     return Session(db.w.dsn_of(role, db.name))
 
 
-def of_last_release(w: CaptureWorld, schema: str) -> Database:
-    names = output("git", "-C", w.source, "ls-tree", "-r", "--name-only", RELEASE, "capture/").split()
-    files = [f"{RELEASE}:{name}" for name in names if name.endswith(".sql")]
+def of_release(w: CaptureWorld, version: str, schema: str) -> Database:
     db: Database = w.database(schema, install=False, serve=False)
-    db.root.sql(output("git", "-C", w.source, "show", *files))
+    db.root.sql(capture_script(version))
     db.root.sql(
         "SELECT count(treaty_at.enrol(rel)) FROM treaty_at.coverage(); SELECT treaty_at.switch('on');"
         " SELECT treaty_at.set_wait_reads(true); GRANT SELECT, DELETE ON ALL TABLES IN SCHEMA treaty_at TO app"
@@ -67,8 +67,16 @@ def hold(db: Database) -> str:
     """An undecided change of both tables, and a former row."""
     xid: str = db.w.begin()
     db.root.sql("UPDATE customer SET points = points WHERE id = 1")
-    with closing(db.joined(xid)) as session:
-        session.sql("BEGIN; UPDATE customer SET points = 5 WHERE id = 1; UPDATE note SET body = 'new'; COMMIT")
+    writes = "UPDATE customer SET points = 5 WHERE id = 1; UPDATE note SET body = 'new'; COMMIT"
+    if db.proxy:
+        with closing(db.joined(xid)) as session:
+            session.sql("BEGIN; " + writes)
+    else:  # as a package of that release did, because the proxy refuses such old functions
+        with closing(Session(db.dsn)) as session:
+            db.w.tc.api(
+                f"transactions/{xid}/branches", json.loads(session.sql(f"BEGIN; SELECT treaty_at.join('{xid}')"))
+            )
+            session.sql(writes)
     return xid
 
 
@@ -96,7 +104,7 @@ def test_a_publication_of_the_images_is_refused_until_it_is_allowed(w: CaptureWo
 
 
 def test_an_upgrade_stops_at_a_publication_of_the_images(w: CaptureWorld) -> None:
-    db = of_last_release(w, SCHEMA)
+    db = of_release(w, UNGUARDED, SCHEMA)
     db.root.sql("CREATE PUBLICATION dbz FOR ALL TABLES")
     done = w.tc.treaty("at", "install", db.admin_dsn)
     check("the upgrade", done.returncode != 0 and "dbz" in done.stderr and "--allow-publication" in done.stderr, done)
@@ -127,16 +135,16 @@ def check_images_are_hidden(db: Database, xid: str) -> None:
 
 
 def test_the_images_follow_row_level_security(w: CaptureWorld) -> None:
-    """The table gets it before the install, after it, or under the last release."""
+    """The table gets it before the install, after it, or under a release that ignored it."""
     before, after = (w.database(SCHEMA + SECURE * (n == 0), *form) for n, form in enumerate(FORMS.values()))
-    upgraded = of_last_release(w, SCHEMA + SECURE)
-    upgraded.serve()
+    upgraded = of_release(w, UNGUARDED, SCHEMA + SECURE)
     xids = [hold(db) for db in (before, after, upgraded)]
     login(after, "analyst").close()
     output(w.pg_program("pg_dump"), w.dsn_of("analyst", after.name))  # without it, a dump needs nothing new
     done = w.attempt(after.dsn, SECURE)
     check("the migration warns", done.returncode == 0 and "BYPASSRLS" in done.stderr, done)
     check("the upgrade says so", "BYPASSRLS" in upgraded.install())
+    upgraded.serve()
     for db, xid in zip((before, after, upgraded), xids, strict=True):
         check_images_are_hidden(db, xid)
         w.finish(xid, "rollback")
@@ -317,8 +325,7 @@ def check_functions(db: Database, rows: dict[str, list[str]]) -> None:
         " FROM pg_proc p WHERE pronamespace = 'treaty_at'::regnamespace AND proname !~ '^run_as_'"
     )
     functions = [line.split("|") for line in catalog.splitlines()]
-    current = {name for name, (_, runs_as, _) in rows.items() if runs_as != "Either"}
-    check_equal("rows without a function", current - {name for name, *_ in functions}, set())
+    check_equal("rows without a function", rows.keys() - {name for name, *_ in functions}, set())
     with closing(login(db, "stranger")) as stranger, closing(login(db, "analyst")) as analyst:
         for name, is_definer, is_open, is_granted, has_path, types in functions:
             who, runs_as, _ = rows.get(name, ("Admin", "Either", ""))
@@ -352,8 +359,11 @@ def check_tables(db: Database, rows: dict[str, list[str]]) -> None:
 
 def test_each_function_and_table_is_as_open_as_the_reference_says(w: CaptureWorld) -> None:
     functions, tables = documented(w)
-    fresh, upgraded = w.database(SCHEMA, install=False, serve=False), of_last_release(w, SCHEMA)
-    for db, options in zip((fresh, upgraded), FORMS.values(), strict=True):
+    for db, options in (
+        (w.database(SCHEMA, install=False, serve=False), FORMS["PL/pgSQL"]),
+        (of_release(w, UNGUARDED, SCHEMA), FORMS["PL/pgSQL"]),
+        (of_release(w, LAST_VERSION, SCHEMA), FORMS["the extension"]),
+    ):
         login(db, "stranger").close()
         login(db, "agent").close()
         for kind in "TABLES", "SEQUENCES", "FUNCTIONS":  # they must not open what the install adds

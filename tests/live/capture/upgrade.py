@@ -6,7 +6,6 @@ usage: upgrade.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 It reads the releases' scripts from the clone's history.
 """
 
-import functools
 import itertools
 import json
 import lzma
@@ -17,23 +16,14 @@ from pathlib import Path
 
 from capture_world import NATIVE_OPTIONS, OFFSET, Agent, check, check_equal, main, output, until
 from load import Link, Workers
+from releases import LAST_VERSION, RELEASES, capture_script
 
-RELEASES = {"0.5.0": "911d5b97", "0.6.0": "8f06ba67", "0.7.0": "6984afe7", "0.8.0": "d8633cef", "0.9.0": "a720dfe4"}
 TURN_ON = "SELECT count(treaty_at.enrol(rel)) FROM treaty_at.coverage(); SELECT treaty_at.switch('on')"
 GRANT = "GRANT SELECT, DELETE ON ALL TABLES IN SCHEMA treaty_at TO app"
 WAITS = "SELECT treaty_at.waits_by_default(true)"
 SCHEMA = """CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account SELECT generate_series(1, 5), 100;
 CREATE TABLE entry (id serial PRIMARY KEY, account int REFERENCES account)"""
 FUNCTIONS = "SELECT md5(string_agg(prosrc, '' ORDER BY oid)) FROM pg_proc WHERE pronamespace = 'treaty_at'::regnamespace AND proname !~ '^run_as'"
-
-
-@functools.cache
-def released_script(w, release="0.5.0"):
-    commit = RELEASES[release]
-    names = output("git", "-C", w.source, "ls-tree", "-r", "--name-only", commit, "capture/").split()
-    return "".join(
-        output("git", "-C", w.source, "show", f"{commit}:{name}") + "\n" for name in names if name.endswith(".sql")
-    )
 
 
 def warnings(w, db):
@@ -97,7 +87,7 @@ def upgrade_dump(w, fixture, version):
 
 def test_the_vacuum_metrics_need_no_upgrade(w):
     db = w.database(SCHEMA, install=False, serve=False)
-    db.root.sql(released_script(w, "0.7.0") + TURN_ON)
+    db.root.sql(capture_script("0.7.0") + TURN_ON)
     db.root.sql(GRANT)
     agent = Agent(w, db)
     until("a size", lambda: agent.metric("treaty_proxy_table_bytes", table="treaty_at.change"))
@@ -109,7 +99,7 @@ def test_the_vacuum_metrics_need_no_upgrade(w):
 def test_an_agent_finishes_the_branches_of_each_release(w):
     databases = [w.database(SCHEMA, install=False, serve=False) for _ in RELEASES]
     for db, release in zip(databases, RELEASES, strict=True):
-        db.root.sql(released_script(w, release) + TURN_ON + "; " + GRANT)
+        db.root.sql(capture_script(release) + TURN_ON + "; " + GRANT)
     agent = Agent(w, *databases)
     for decision, balances in ("rollback", "500"), ("commit", "470"):
         xid = w.begin()
@@ -129,7 +119,7 @@ def test_an_upgrade_makes_reads_wait_unless_they_were_turned_off(w):
     cases = [("0.5.0", "", "t"), ("0.9.0", "", "t"), ("0.9.0", "; SELECT treaty_at.set_wait_reads(false)", "f")]
     for release, choice, waits in cases:
         db = w.database(SCHEMA, install=False, serve=False)
-        db.root.sql(released_script(w, release) + TURN_ON + choice)
+        db.root.sql(capture_script(release) + TURN_ON + choice)
         said = w.tc.good("at", "install", db.admin_dsn)
         check_equal(f"whether reads wait after {release}{choice}", db.root.sql(WAITS), waits)
         check_equal("whether it asks for a restart", "Restart the services" in said, waits == "t")
@@ -140,7 +130,8 @@ def test_an_upgrade_changes_nothing_until_each_refusal_is_answered(w):
         CREATE TABLE cart (id int PRIMARY KEY, version int); CREATE TABLE terms (LIKE cart INCLUDING ALL);
         CREATE FUNCTION ring() RETURNS void LANGUAGE sql AS 'NOTIFY news'"""
     db = w.database(schema, install=False, serve=False)
-    db.root.sql(released_script(w, "0.9.0") + TURN_ON + "; " + GRANT)
+    db.root.sql(capture_script("0.9.0") + TURN_ON + "; " + GRANT)
+    check_is_too_old(w, db)
     before, holder = db.root.sql(FUNCTIONS), "old:7090:1"
     db.root.sql(f"BEGIN; SELECT treaty_at.enter('{holder}'); INSERT INTO outbox VALUES (1); COMMIT")
     answers = []
@@ -163,13 +154,13 @@ def test_an_upgrade_changes_nothing_until_each_refusal_is_answered(w):
 
 
 def test_a_join_that_is_under_way_survives_the_upgrade(w):
-    """It goes on with the old body of enter(), which calls functions that the new script lacks."""
+    """It goes on with the old body of enter(), whose callees must stay open to every role."""
     db = w.database(SCHEMA, install=False, serve=False)
-    db.root.sql(released_script(w, "0.9.0") + TURN_ON)
+    db.root.sql(capture_script(LAST_VERSION) + TURN_ON)
     old_enter = db.root.sql("SELECT pg_get_functiondef('treaty_at.enter'::regproc)")
     w.tc.good("at", "install", db.admin_dsn)
     db.root.sql(old_enter)
-    db.direct().sql("SELECT treaty_at.enter('tc:7090:1'), treaty_at.is_service_member()")
+    db.direct().sql("SELECT treaty_at.enter('tc:7090:1')")
 
 
 def test_a_busy_database_is_upgraded(w):
@@ -183,14 +174,14 @@ def test_a_busy_database_gets_reads_that_wait(w):
 
 def upgrade_under_load(w, had_wait_reads):
     db = w.database(SCHEMA, install=False, serve=False)
-    db.root.sql(f"{released_script(w, '0.9.0')}{TURN_ON}; {GRANT}")
-    if had_wait_reads:
-        db.root.sql("SELECT treaty_at.set_wait_reads(true)")
+    db.root.sql(f"{capture_script(LAST_VERSION)}{TURN_ON}; {GRANT}")
+    db.root.sql(f"SELECT treaty_at.set_wait_reads({had_wait_reads})")
     db.serve()
     holder, reader = w.begin(), db.joined(w.begin())
     db.joined(holder).sql("UPDATE account SET balance = 1000 WHERE id = 5")
     read = "SELECT balance FROM account WHERE id = 5"
-    check_equal("with the old functions, a read is as it was", [reader.sql(read) for _ in range(2)], ["1000"] * 2)
+    if not had_wait_reads:
+        check_equal("with the old functions, a read is as it was", [reader.sql(read) for _ in range(2)], ["1000"] * 2)
 
     workers, committed = Workers(1), []
 
@@ -211,7 +202,7 @@ def upgrade_under_load(w, had_wait_reads):
     for link in [Link(db.proxied) for _ in range(6)]:
         workers.add(lambda rng, link=link: buy(link, rng))
     workers.until("purchases before the upgrade", lambda: len(committed) > 15)
-    w.tc.good("at", "install", db.admin_dsn, "--wait", "80s", *NATIVE_OPTIONS)
+    w.tc.good("at", "install", db.admin_dsn, "--wait", "80s", "--wait-reads", *NATIVE_OPTIONS)
     done = len(committed)
     workers.until("purchases after the upgrade", lambda: len(committed) > done + 15)
     workers.stop()
@@ -244,7 +235,7 @@ def test_locks_and_images_equal_those_of_each_release(w):
     changes = w.database(schema, serve=False).root.sql(writes)
     for release in RELEASES:
         old = w.database(schema, install=False, serve=False)
-        old.root.sql(released_script(w, release) + TURN_ON)
+        old.root.sql(capture_script(release) + TURN_ON)
         check_equal(f"the changes of {release}", changes, old.root.sql(writes))
 
 
@@ -258,7 +249,7 @@ class Installation:
             "CREATE ROLE {admin} LOGIN SUPERUSER IN ROLE app; CREATE ROLE {member} LOGIN IN ROLE {admin};"
             "CREATE ROLE {superuser} LOGIN SUPERUSER; CREATE ROLE {stranger} LOGIN IN ROLE app".format(**self.roles)
         )
-        self.sql("admin", released_script(w, release) + TURN_ON)
+        self.sql("admin", capture_script(release) + TURN_ON)
         self.db.root.sql(f"ALTER ROLE {self.roles['admin']} {kind}")
         self.sql("stranger", "SELECT treaty_at.enter('tc:7090:1'); UPDATE account SET balance = 70 WHERE id = 1")
 
@@ -304,7 +295,7 @@ def test_any_admin_upgrades_and_the_first_one_stays_the_owner(w):
 def test_a_repeat_repairs_what_a_second_admin_did_with_0_6_0(w):
     for culprit, who in ("member", "member"), ("member", "superuser"), ("superuser", "admin"):
         installation = Installation(w, "0.5.0", "NOSUPERUSER")
-        installation.sql(culprit, released_script(w, "0.6.0"))
+        installation.sql(culprit, capture_script("0.6.0"))
         installation.sql(culprit, "SELECT treaty_at.update_triggers(rel, true) FROM treaty_at.tables() rel")
         installation.db.root.fails("UPDATE account SET balance = 5 WHERE id = 2", "42501")
         check("the remedy", "treaty at install" in installation.run("admin", "uninstall").stderr)
@@ -346,8 +337,8 @@ def test_an_older_install_changes_nothing(w):
     db = w.database(SCHEMA, serve=False)
     db.proxy = Agent(w, db)
     before = db.root.sql(FUNCTIONS)
-    db.root.fails(released_script(w), "P0001", "use a newer treaty")
-    db.root.fails(released_script(w, "0.6.0"), "55000", "use a newer treaty")
+    db.root.fails(capture_script("0.5.0"), "P0001", "use a newer treaty")
+    db.root.fails(capture_script("0.6.0"), "55000", "use a newer treaty")
     db.root.sql("""SELECT treaty_at.configure('{"format": "1.10"}')""")
     later = db.root.sql(FUNCTIONS)
     refused = w.tc.treaty("at", "install", db.admin_dsn)

@@ -103,7 +103,7 @@ def secret(name: str) -> dict[str, str]:
     return {key: base64.b64decode(value).decode() for key, value in found["data"].items()}
 
 
-def the_last_release_moves_to_tls_and_goes_on_scraping() -> None:
+def the_last_release_keeps_its_secrets_and_refuses_to_lose_them() -> None:
     def scraped_with() -> str:
         [endpoint] = get("podmonitors")[0]["spec"]["podMetricsEndpoints"]
         return secret("treaty-credentials")[endpoint["authorization"]["credentials"]["key"]]
@@ -112,8 +112,11 @@ def the_last_release_moves_to_tls_and_goes_on_scraping() -> None:
         objects = get("secrets,configmaps,statefulsets,deployments,services,podmonitors")
         return [{key: o.get(key) for key in ("spec", "data")} for o in objects]
 
-    def proxy_checks_plain_http() -> bool:
-        return "server plain-2" in sh("kubectl get configmap treaty-leader -o yaml")
+    def check_refusal(options: str, words: str) -> None:
+        before = state()
+        refused = subprocess.run(UPGRADE + options, shell=True, capture_output=True, text=True, check=False)
+        check("the upgrade names the remedy", refused.returncode and words in refused.stderr, refused)
+        check("and changes nothing", state() == before)
 
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
     apply(
@@ -131,22 +134,22 @@ def the_last_release_moves_to_tls_and_goes_on_scraping() -> None:
         kubectl create namespace old; kubectl config set-context test --namespace=old
         helm install treaty released/packaging/helm/treaty --set image.repository=treaty,podMonitor.enabled=true \
             --set store.url=postgresql://treaty@db/treaty,persistence.storageClass=none""")
-    before, token = state(), scraped_with()
-    refused = subprocess.run(UPGRADE, shell=True, capture_output=True, text=True, check=False)
-    check("the upgrade names the steps", refused.returncode and "1. Create the CA" in refused.stderr, refused)
-    check("and changes nothing", state() == before)
+    certificates, token = secret("treaty-tls"), scraped_with()
+    sh(UPGRADE)
+    check("the certificates stay", secret("treaty-tls") == certificates)
+    check("so does Prometheus's token", scraped_with() == token)
+    check_refusal("--set podMonitor.tokenKey=absent.token", "has no absent.token")
 
-    create, _, upgrade = manual("Move a release to TLS")
+    sh(
+        UPGRADE
+        + "--set agents.tlsSecret=mine,http.tlsSecret=mine; kubectl delete secret/treaty-ca-key configmap/treaty-ca"
+    )
+    check_refusal("--set agents.tlsSecret=,http.tlsSecret=", "1. Create the CA")
+    create, _, upgrade = manual("Move to the generated certificate")
     sh(create)
     ca = get("configmaps", "--field-selector=metadata.name=treaty-ca")[0]["data"]["ca.crt"]
-    check("the notes name the old token", "prometheus.read.token" in sh(upgrade))
+    sh(upgrade)
     check("the CA that services have stays", secret("treaty-tls")["ca.crt"] == ca)
-    check("so does Prometheus's token", scraped_with() == token)
-    check("the Service still finds a leader without TLS", proxy_checks_plain_http())
-
-    _, *replace = manual("Replace Prometheus's token")
-    check("the warning goes", "WARNING" not in sh("\n".join(["token=tty_new", *replace])))
-    check("the token is new", scraped_with() == "tty_new" and not proxy_checks_plain_http())
     sh(f"helm uninstall treaty; kubectl config set-context test --namespace={NAMESPACE}")
 
 
@@ -351,7 +354,7 @@ def play(top: Path) -> None:
     network.addresses |= dict.fromkeys(("db", "db1", "db2"), GATEWAY)
     clients = start_databases(top / "servers")
     start_control_plane()
-    the_last_release_moves_to_tls_and_goes_on_scraping()
+    the_last_release_keeps_its_secrets_and_refuses_to_lose_them()
     the_chart_installs_and_grows()
 
     _, *commands = manual("A service on PostgreSQL")  # the first needs a kubelet

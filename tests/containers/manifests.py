@@ -157,7 +157,6 @@ def wrong_values_are_refused():
     for values, says in (
         ({"stoer": STORE}, "stoer"),
         ({"credentials": {"existingSecret": "mine"}}, "cannot keep generated certificates"),
-        (VARIANTS["everything"] | {"podMonitor": {"enabled": True}}, "set podMonitor.tokenKey"),
         ({"store": {"migrate": True}}, "needs store.url"),
         ({"userId": 0}, "userId"),
         ({"phaseTwo": {"databases": ["postgresql://treaty@db/shop"]}}, "phaseTwo needs a key"),

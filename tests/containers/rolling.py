@@ -3,8 +3,7 @@
 
 usage: rolling.py BUILD_DIR [SCENARIO…]      as root
 
-  upgrade   a group, from the last release and its chart to this build and TLS.
-            TREATYD_RELEASED may name that release's treatyd; otherwise it is built from the history, once
+  upgrade   a group, from the last release and its chart to this build
   single    one node on a volume, with the generated certificate
   tls       a group with a certificate of its own, mutual TLS for agents, and a base path
 
@@ -15,7 +14,6 @@ import collections
 import json
 import os
 import random
-import re
 import shutil
 import subprocess
 import sys
@@ -26,7 +24,7 @@ import urllib.error
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from chart import CHART, NAMESPACE, RELEASE, RELEASED, ROOT, of_kind, released_chart, render  # noqa: E402
+from chart import NAMESPACE, RELEASE, ROOT, of_kind, released_chart, render  # noqa: E402
 from fixture import check, opener, output, until  # noqa: E402
 from cluster import GATEWAY, Network, Release, fetch  # noqa: E402
 
@@ -179,23 +177,11 @@ def configure(scenario, folder, server):
     return values, secrets, variables
 
 
-def as_upgrade(values, first, folder):
-    """The manifests, if the chart's lookup finds the StatefulSet of `first`. kubernetes.py tests the real lookup."""
-    chart = shutil.copytree(CHART, folder / "chart")
-    (chart / "found.json").write_text(json.dumps(of_kind(first, "StatefulSet")[0]))
-    template = chart / "templates/leader-proxy.yaml"
-    template.write_text(
-        re.sub(r"with lookup .*? }}", 'with .Files.Get "found.json" | fromJson }}', template.read_text())
-    )
-    return render(values, chart)
-
-
 def play(scenario, first_program, network, folder, server):
     values, secrets, variables = configure(scenario, folder, server)
     manifests = first = render(values)
-    if scenario == "upgrade":  # The credentials stay, and the certificates are created beforehand.
+    if scenario == "upgrade":  # The credentials and the certificates stay.
         first = render(values, released_chart(folder))
-        first += [m for m in of_kind(manifests, "Secret") if m["metadata"]["name"] == RELEASE + "-tls"]
     banks = [f"{server}{bank}_{scenario}" for bank in ("bank_a", "bank_b")]
     for bank in banks:
         sql(server + "postgres", "CREATE DATABASE " + bank.removeprefix(server))
@@ -222,8 +208,7 @@ def play(scenario, first_program, network, folder, server):
         return until("the Service serves " + path, attempt)
 
     release.leader()
-    schemes = ["tls", "tcp"] if scenario == "upgrade" else ["tls"]
-    address = ",".join(f"{scheme}://{pod.dns_name}:7090" for scheme in schemes for pod in release.pods)
+    address = ",".join(f"tls://{pod.dns_name}:7090" for pod in release.pods)
     load = [Transfers(n, address, banks, credentials, variables) for n in range(PAIRS)]
     leaders = []
 
@@ -235,7 +220,7 @@ def play(scenario, first_program, network, folder, server):
     observe()
     if scenario == "upgrade":
         [release.set] = of_kind(manifests, "StatefulSet")
-        release.write_files(of_kind(as_upgrade(values, first, folder), "ConfigMap"), {})
+        release.write_files([m for m in of_kind(manifests, "ConfigMap") if "haproxy.cfg" in m["data"]], {})
         release.replace_proxies(manifests)
     for pod in release.roll(TREATYD):
         observe()
@@ -268,7 +253,7 @@ def play(scenario, first_program, network, folder, server):
             fetch("https", (pod.address, pod.port(scrape["port"])), scrape["path"], **bearer)[0] == 200,
         )
         status = fetch("https", (pod.address, 7091), "/api/v1/transactions", Host=SERVICE, **bearer)[0]
-        check("a new token for scraping reads no data", scenario == "upgrade" or status in (307, 403), status)
+        check("the token for scraping reads no data", status in (307, 403), status)
         check(f"{pod.name} uses all that the chart gives it", " ignored" not in pod.log.read_text())
     release.uninstall()
     print(
@@ -279,14 +264,7 @@ def play(scenario, first_program, network, folder, server):
 
 
 def released_treatyd():
-    if "TREATYD_RELEASED" in os.environ:
-        return Path(os.environ["TREATYD_RELEASED"])
-    sys.path.insert(0, str(ROOT / "tests/bench"))  # first, because the demo has a group.py too
-    from compare import build_baseline
-
-    program = build_baseline(BUILD, RELEASED)
-    check("the last release builds", program)
-    return program
+    return Path(output(ROOT / "tests/abi/release", "treatyd", timeout=3600), "build/dev/bin/treatyd")
 
 
 def main():

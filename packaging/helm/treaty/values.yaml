@@ -71,7 +71,7 @@ podMonitor:
   enabled: false
   interval: 15s
   labels: {}
-  # The token's key in the Secret of `credentials`. Empty: the chart looks it up, which Argo CD cannot.
+  # The token's key in the Secret of `credentials`. Empty: prometheus.metrics.token.
   tokenKey: ""
 
 # Any setting of treaty.conf(5), such as `late_after: 5min`. These override the chart's.

@@ -39,19 +39,15 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{ .Values.http.tlsSecret | default (printf "%s-tls" (include "treaty.name" .)) }}
 {{- end }}
 
-{{/* The key of Prometheus's token in the credentials. A Secret of chart 0.9.0 has a token of scope read. */}}
+{{/* The key of Prometheus's token in the credentials. With a wrong key, scraping would stop in silence. */}}
 {{- define "treaty.metricsToken" -}}
-{{- $secret := lookup "v1" "Secret" .Release.Namespace (include "treaty.credentials" .) -}}
-{{- $files := $secret.data | default dict -}}
-{{- if .Values.podMonitor.tokenKey -}}
-{{ .Values.podMonitor.tokenKey }}
-{{- else if and (hasKey $files "prometheus.read.token") (not (hasKey $files "prometheus.metrics.token")) -}}
-prometheus.read.token
-{{- else if or $secret (not .Values.credentials.existingSecret) -}}
-prometheus.metrics.token
-{{- else -}}
-{{- fail "the chart cannot see which token credentials.existingSecret has: set podMonitor.tokenKey to prometheus.metrics.token, or to prometheus.read.token until you have replaced that" -}}
+{{- $key := .Values.podMonitor.tokenKey | default "prometheus.metrics.token" -}}
+{{- with lookup "v1" "Secret" .Release.Namespace (include "treaty.credentials" .) -}}
+{{- if not (hasKey (.data | default dict) $key) -}}
+{{- fail (printf "the Secret %s has no %s: add a token of scope metrics under that key, or set podMonitor.tokenKey" .metadata.name $key) -}}
 {{- end -}}
+{{- end -}}
+{{ $key }}
 {{- end }}
 
 {{- define "treaty.replicas" -}}

@@ -7,11 +7,11 @@ never replaced. The certificate is issued again if its names change, or its Secr
 {{- $oldCA := lookup "v1" "Secret" .Release.Namespace (printf "%s-ca-key" $name) }}
 {{- $old := lookup "v1" "Secret" .Release.Namespace (printf "%s-tls" $name) }}
 {{- if and .Release.IsUpgrade (not $oldCA) }}
-{{- fail (include "treaty.stepsToTLS" .) }}
+{{- fail (include "treaty.stepsToNewCA" .) }}
 {{- end }}
 {{- with .Values.credentials.existingSecret }}
 {{- if not (lookup "v1" "Secret" $.Release.Namespace .) }}
-{{- fail (printf "the Secret %s is not visible, so create it first. A tool that only renders, such as Argo CD, cannot keep generated certificates: set agents.tlsSecret and http.tlsSecret. If services use this release without TLS, first follow \"Move a release to TLS\" in docs/operate/containers.md" .) }}
+{{- fail (printf "the Secret %s is not visible, so create it first. A tool that only renders, such as Argo CD, cannot keep generated certificates: set agents.tlsSecret and http.tlsSecret" .) }}
 {{- end }}
 {{- end }}
 {{- $ca := dict }}
@@ -87,21 +87,11 @@ annotations:
   meta.helm.sh/release-namespace: {{ quote .Release.Namespace }}
 {{- end }}
 
-{{- define "treaty.stepsToTLS" -}}
-{{- $name := include "treaty.name" . -}}
-{{- $url := printf "%s.%s.svc:7091" $name .Release.Namespace -}}
-{{- $agents := include "treaty.agentsAddress" . -}}
-this release has no certificates, and the upgrade would switch it to TLS, which locks out its services. Nothing was changed. Move them first:
+{{- define "treaty.stepsToNewCA" -}}
+this release has no generated CA, so its services would not trust the certificate that the upgrade issues. Nothing was changed. Move them first:
 1. Create the CA. The running release ignores it.
      helm template {{ .Release.Name }} CHART --namespace {{ .Release.Namespace }} --set image.repository=none | kubectl create --namespace {{ .Release.Namespace }} -l app.kubernetes.io/component=ca -f -
-2. Mount ca.crt of the ConfigMap {{ $name }}-ca into every service, proxy, agent and relay, and restart each with both addresses:
-{{- if not .Values.http.tlsSecret }}
-     TREATY_CA_FILE=PATH/ca.crt, and TREATY_COORDINATOR_URL=https://{{ $url }},http://{{ $url }}
-{{- end }}
-{{- if not .Values.agents.tlsSecret }}
-     TREATY_TLS_CA_FILE=PATH/ca.crt, and for agents {{ $agents }},{{ replace "tls://" "tcp://" $agents }}
-{{- end }}
-3. Repeat this upgrade.{{ if not .Values.http.tlsSecret }} An Ingress must then use HTTPS for its backend.{{ end }}
-4. Remove the addresses without TLS.
-"Move a release to TLS" in docs/operate/containers.md has the details.
+2. Add ca.crt of the ConfigMap {{ include "treaty.name" . }}-ca to the CA file of every service, proxy, agent and relay, and restart each.
+3. Repeat this upgrade.
+"Move to the generated certificate" in docs/operate/containers.md has the details.
 {{- end }}

@@ -37,14 +37,6 @@ listen leader
   {{- range $i := until (int .Values.group.replicas) }}
   server node-{{ $i }} {{ include "treaty.name" $ }}-{{ $i }}.{{ include "treaty.domain" $ }}:7091 check-ssl verify none
   {{- end }}
-  {{- /* In the upgrade that turns TLS on, a node without it may lead until its pod is replaced. */}}
-  {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "treaty.name" .) }}
-  {{- if eq (dig "readinessProbe" "httpGet" "scheme" "" (first .spec.template.spec.containers)) "HTTP" }}
-  {{- range $i := until (int $.Values.group.replicas) }}
-  server plain-{{ $i }} {{ include "treaty.name" $ }}-{{ $i }}.{{ include "treaty.domain" $ }}:7091 downinter 2s
-  {{- end }}
-  {{- end }}
-  {{- end }}
 
 frontend health
   mode http

@@ -74,7 +74,7 @@ add_test(NAME tidy_alerts
                  ${treaty_SOURCE_DIR})
 set_tests_properties(tidy_alerts PROPERTIES LABELS lint TIMEOUT 600)
 # New files only, so these take seconds; the console's packages have eslint.
-set(languages c go java python)
+set(languages c go java python shell sql)
 if(TREATY_CONSOLE AND NOT TREATY_CONSOLE_DIST)
   list(APPEND languages typescript)
 endif()

@@ -3,7 +3,8 @@
 
 LANGUAGE is c (clang-tidy), go (gofmt and go vet), java (Checkstyle, and javac's warnings on
 the client and what uses it), python (ruff, and mypy for what is
-not a test) or typescript (eslint, also on JavaScript, and tsc on the client package).
+not a test), shell (ShellCheck), sql (plpgsql_check, on capture) or typescript (eslint, also on
+JavaScript, and tsc on the client package).
 Left alone are the files that tidy.OLD names. Prints what the linters say and exits 1
 if they say anything.
 
@@ -23,6 +24,7 @@ import sys
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
 
+import plpgsql
 import tidy
 from verdicts import Verdicts
 
@@ -36,6 +38,8 @@ SUFFIX = {
     "go": (".go",),
     "java": (".java",),
     "python": (".py",),
+    "shell": (".sh",),
+    "sql": (".sql",),
     "typescript": (".ts", ".tsx", ".cts", ".mts", ".js", ".cjs", ".mjs"),
 }
 TS_PACKAGE, TS_SERVICE = "clients/typescript", "tests/clients/typescript"
@@ -98,10 +102,11 @@ def language_of(root, path):
     for language, suffixes in SUFFIX.items():
         if path.endswith(suffixes):
             return language
-    if "." in os.path.basename(path):
-        return None
     with open(os.path.join(root, path), "rb") as f:
-        return "python" if re.match(rb"#!.*\bpython", f.readline()) else None
+        first_line = f.readline(200)
+    if re.match(rb"#!.*\b(ba)?sh\b", first_line):
+        return "shell"
+    return "python" if "." not in os.path.basename(path) and re.match(rb"#!.*\bpython", first_line) else None
 
 
 def new_files(root, language):
@@ -110,6 +115,8 @@ def new_files(root, language):
     ).stdout.splitlines()
     with open(os.path.join(root, tidy.OLD)) as f:
         old = set(f.read().splitlines())
+    if language == "sql":  # only capture has PL/pgSQL
+        listed = [path for path in listed if path.startswith("capture/")]
     return sorted(
         p for p in set(listed) - old if os.path.isfile(os.path.join(root, p)) and language_of(root, p) == language
     )
@@ -253,6 +260,32 @@ def lint_python(root, build, files):
         yield run([tools + "/mypy", *MYPY, *rest], root)
 
 
+def lint_shell(root, build, files):
+    if not shutil.which("shellcheck"):
+        sys.exit("lint: shellcheck is missing; run `scripts/setup slow`")
+    yield run(
+        [
+            "shellcheck",
+            "--norc",
+            "--format=gcc",
+            "--external-sources",
+            "--check-sourced",
+            "--source-path=SCRIPTDIR",
+            *files,
+        ],
+        root,
+    )
+    for path in files:
+        for number, line in enumerate(pathlib.Path(root, path).read_text().splitlines(), 1):
+            if re.fullmatch(r"\s*# shellcheck disable=\S+\s*", line):
+                yield False, f"{path}:{number}: give the reason for this suppression, behind a further #\n"
+
+
+def lint_sql(root, build, files):
+    found = plpgsql.findings(root, files)
+    yield not found, "".join(line + "\n" for line in found)
+
+
 def lint_typescript(root, build, files):
     """In a copy beside the console's packages, where imports have their types."""
     console = os.path.join(root, "tc/console")
@@ -296,7 +329,15 @@ def check_ts_package(root, build, copy):
         yield run([os.path.dirname(build) + "/console/node_modules/.bin/tsc", "--noEmit", "-p", TS_PACKAGE], copy)
 
 
-LINT = {"c": lint_c, "go": lint_go, "java": lint_java, "python": lint_python, "typescript": lint_typescript}
+LINT = {
+    "c": lint_c,
+    "go": lint_go,
+    "java": lint_java,
+    "python": lint_python,
+    "shell": lint_shell,
+    "sql": lint_sql,
+    "typescript": lint_typescript,
+}
 
 
 def main(root, build, language):

@@ -17,6 +17,7 @@ import tidy
 
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../live/script"))
 from fixture import run_unittests  # noqa: E402
+from runner.series import COMMITS  # noqa: E402
 
 SOURCE, BUILD, LANGUAGE = sys.argv[1:4]
 ESLINT_CONFIG = "tc/console/eslint.config.js"
@@ -34,6 +35,8 @@ int f(int *n)
 {
 	int *p = 0;
 """
+
+FUNCTION = "CREATE FUNCTION treaty_at.{}() RETURNS void LANGUAGE plpgsql AS $$\nBEGIN\n  {}\nEND $$;\n"
 
 # language: [(path, bad text, what is said of it, good text)]
 CASES = {
@@ -99,6 +102,36 @@ CASES = {
         ("samples/d.py", "import missing\n\nmissing.f()\n", "[import-not-found]", "import os\n\nos.getpid()\n"),
         ("tests/a.py", "def f(x=[]):\n    return x\n", "B006", "def f(x):\n    return x\n"),
     ],
+    "shell": [
+        ("scripts/a", "#!/bin/sh\nrm -r $1/build\n", "SC2086", '#!/bin/sh\nrm -r "$1/build"\n'),
+        ("packaging/a.postinst", '#!/bin/sh\n[[ -d "$1" ]]\n', "SC3010", '#!/bin/sh\n[ -d "$1" ]\n'),
+        (
+            "scripts/b.sh",
+            "#!/bin/sh\n# shellcheck disable=SC2086\nls $1\n",
+            "give the reason",
+            "#!/bin/sh\n# shellcheck disable=SC2086 # a list\nls $1\n",
+        ),
+    ],
+    "sql": [
+        (
+            "capture/a.sql",
+            "CREATE SCHEMA treaty_at;" + FUNCTION.format("a", "IF false THEN PERFORM relnam FROM pg_class; END IF;"),
+            ':3: a: column "relnam" does not exist',
+            "CREATE SCHEMA treaty_at;" + FUNCTION.format("a", "IF false THEN PERFORM relname FROM pg_class; END IF;"),
+        ),
+        (
+            "capture/b.sql",
+            FUNCTION.format("b", "PERFORM treaty_at.a(1);"),
+            "function treaty_at.a(integer) does not exist",
+            FUNCTION.format("b", "PERFORM treaty_at.a();"),
+        ),
+        (
+            "capture/c.sql",
+            FUNCTION.format("c", "DECLARE n int; BEGIN n := 1; END;"),
+            'never read variable "n"',
+            FUNCTION.format("c", "DECLARE ignored int; BEGIN ignored := 1; END;"),
+        ),
+    ],
     "typescript": [
         (
             "tc/console/src/a.ts",
@@ -146,6 +179,8 @@ class Notices(unittest.TestCase):
         )
         if LANGUAGE == "go":
             write(self.root, "clients/go/go.mod", "module a\n\ngo 1.27\n")
+        if LANGUAGE == "sql":
+            write(self.root, "capture/order.txt", "a.sql\nb.sql\nc.sql\n")
         if LANGUAGE == "typescript":
             for path in (
                 ESLINT_CONFIG,
@@ -193,12 +228,11 @@ class Notices(unittest.TestCase):
         def test_the_analyzer_sees_the_whole_series(self):
             path, bad, report, _ = CASES["c"][1]
             self.commit("notes", "")
-            write(self.root, path, bad)
-            self.commit(".ci/share", "1")
-            for n in range(12):
+            self.commit(path, bad)
+            for n in range(COMMITS - 1):
                 self.commit("notes", str(n))
             self.assertIn(report, self.lint()[1])
-            self.commit(".ci/share", "2")
+            self.commit("notes", "one more")
             self.assertEqual(self.lint()[0], 0)
 
         def test_a_verdict_lasts_until_an_included_file_changes(self):

@@ -203,7 +203,7 @@ def an_upgrade_needs_both_certificates():
             text=True,
             check=False,
         )
-        named = ["tcp://" in done.stderr, "http://" in done.stderr]
+        named = ["TREATY_TLS_CA_FILE" in done.stderr, "TREATY_CA_FILE" in done.stderr]
         check(f"with {own}, the steps name the rest", named == ["agents" not in own, "http" not in own], done.stderr)
         check("it stops unless nothing is left", bool(done.returncode) == any(named), done.stderr)
 

@@ -91,7 +91,9 @@ annotations:
 this release has no generated CA, so its services would not trust the certificate that the upgrade issues. Nothing was changed. Move them first:
 1. Create the CA. The running release ignores it.
      helm template {{ .Release.Name }} CHART --namespace {{ .Release.Namespace }} --set image.repository=none | kubectl create --namespace {{ .Release.Namespace }} -l app.kubernetes.io/component=ca -f -
-2. Add ca.crt of the ConfigMap {{ include "treaty.name" . }}-ca to the CA file of every service, proxy, agent and relay, and restart each.
+2. Add ca.crt of the ConfigMap {{ include "treaty.name" . }}-ca to these files of every service, proxy, agent and relay, and restart each:
+{{- if not .Values.agents.tlsSecret }} TREATY_TLS_CA_FILE{{ end }}
+{{- if not .Values.http.tlsSecret }} TREATY_CA_FILE{{ end }}
 3. Repeat this upgrade.
 "Move to the generated certificate" in docs/operate/containers.md has the details.
 {{- end }}

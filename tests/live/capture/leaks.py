@@ -13,6 +13,7 @@ from contextlib import closing
 from pathlib import Path
 
 from capture_world import (
+    Agent,
     Answer,
     CaptureWorld,
     Database,
@@ -138,6 +139,7 @@ def test_the_images_follow_row_level_security(w: CaptureWorld) -> None:
     """The table gets it before the install, after it, or under a release that ignored it."""
     before, after = (w.database(SCHEMA + SECURE * (n == 0), *form) for n, form in enumerate(FORMS.values()))
     upgraded = of_release(w, UNGUARDED, SCHEMA + SECURE)
+    agent = Agent(w, upgraded)
     xids = [hold(db) for db in (before, after, upgraded)]
     login(after, "analyst").close()
     output(w.pg_program("pg_dump"), w.dsn_of("analyst", after.name))  # without it, a dump needs nothing new
@@ -145,6 +147,7 @@ def test_the_images_follow_row_level_security(w: CaptureWorld) -> None:
     check("the migration warns", done.returncode == 0 and "BYPASSRLS" in done.stderr, done)
     check("the upgrade says so", "BYPASSRLS" in upgraded.install())
     upgraded.serve()
+    check_equal("the agent's exit status", agent.stop(), 0)
     for db, xid in zip((before, after, upgraded), xids, strict=True):
         check_images_are_hidden(db, xid)
         w.finish(xid, "rollback")

@@ -16,6 +16,7 @@ import sys
 import termios
 import threading
 import time
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 sys.dont_write_bytecode = True
 from cli_world import World, check, until  # noqa: E402
@@ -225,6 +226,37 @@ t.until("^treaty top")
 t.type("q")
 t.until("^same")
 t.ends()
+
+
+# Likewise when memory runs out, here for a response of 60 MiB.
+class Flood(BaseHTTPRequestHandler):
+    blanks = 0
+
+    def do_GET(self) -> None:
+        body = b"{}" + b" " * self.blanks
+        self.send_response(200)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        try:
+            self.wfile.write(body)
+        except OSError:
+            pass  # treaty has exited
+
+    def log_message(self, *args: object) -> None:
+        pass
+
+
+flood = ThreadingHTTPServer(("127.0.0.1", 0), Flood)
+threading.Thread(target=flood.serve_forever, daemon=True).start()
+t = Terminal(["sh", "-c", "cd; stty -g >a; (ulimit -d 60000; treaty top -s "
+              "http://127.0.0.1:%d); echo status $?; stty -g >b; cmp a b "
+              "&& echo same" % flood.server_port], w.environment())
+t.until("^treaty top")
+Flood.blanks = 60 << 20
+t.until("^treaty: out of memory\nstatus 1\nsame")
+check("the screen is given back", not t.other and not t.hidden, t.raw[-200:])
+t.ends()
+flood.shutdown()
 
 # ^Z gives the terminal back to the shell, "fg" draws it anew.
 t = Terminal(["bash", "--norc", "--noprofile", "-i"],

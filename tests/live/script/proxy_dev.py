@@ -403,7 +403,7 @@ def capture_adds_no_table_and_takes_version_columns():
         databases=[fresh, direct[1]],
     ).ends(0, "name=undone status=Rollbacked")
     check("an existing capture gets the version columns", w.sql(fresh, "SELECT version FROM account") == "3")
-    w.sql(fresh, "CREATE OR REPLACE FUNCTION treaty_at.version() RETURNS int LANGUAGE sql AS 'SELECT 5'")
+    w.sql(fresh, "CREATE OR REPLACE FUNCTION treaty_at.version() RETURNS int LANGUAGE sql AS 'SELECT 6'")
     Dev("true", databases=[fresh]).ends(0, 'outdated; run "treaty at install" again: resource=')
 
 

@@ -9,7 +9,7 @@ export default defineConfig({
 		renderBuiltUrl: (file, { hostType }) => (hostType === 'html' ? `/${file}` : { relative: true }),
 	},
 	build: {
-		target: 'es2020',
+		target: 'es2025',
 		outDir: 'dist',
 		emptyOutDir: true,
 		modulePreload: false,

@@ -326,7 +326,7 @@ def check_ts_package(root, build, copy):
     if os.path.isdir(f"{copy}/{TS_PACKAGE}/test"):  # `npm test` runs tsc on these
         shutil.copy(f"{root}/{TS_PACKAGE}/test/tsconfig.json", f"{copy}/{TS_PACKAGE}/test")
     if TS_PACKAGE in folders:
-        yield run([os.path.dirname(build) + "/console/node_modules/.bin/tsc", "--noEmit", "-p", TS_PACKAGE], copy)
+        yield run([out + "/app/node_modules/.bin/tsc", "--noEmit", "-p", TS_PACKAGE], copy)
 
 
 LINT = {

@@ -2,6 +2,7 @@
 // route into a response before any middleware sees it, and the application may give that response the status 200.
 import * as diagnostics from 'node:diagnostics_channel';
 import type { IncomingMessage } from 'node:http';
+import type { Http2ServerRequest } from 'node:http2';
 import { currentScope, currentUnjoined } from '../context.js';
 import { warnOnce } from '../errors.js';
 import { AskedRequest, noteThrown } from './execution.js';
@@ -24,8 +25,9 @@ interface ExpressRoute {
 	path: unknown;
 	stack?: { method?: string; handle: Next }[];
 }
-type NodeRequest = IncomingMessage & { [WATCH]?: Watch; originalUrl?: string; baseUrl?: string; route?: ExpressRoute };
-type AnyRequest = IncomingMessage | { raw: IncomingMessage };
+type RawRequest = IncomingMessage | Http2ServerRequest;
+type NodeRequest = RawRequest & { [WATCH]?: Watch; originalUrl?: string; baseUrl?: string; route?: ExpressRoute };
+type AnyRequest = RawRequest | { raw: RawRequest };
 
 const rawOf = (request: AnyRequest): NodeRequest => ('rawHeaders' in request ? request : request.raw);
 

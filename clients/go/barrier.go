@@ -42,7 +42,6 @@ type Barrier[T any] struct {
 // NewBarrier returns a barrier for a driver that has no package of its own.
 // See treatysql.NewBarrier and treatypgx.NewBarrier.
 func NewBarrier[T any](db Database[T], dialect Dialect) *Barrier[T] {
-	scope.RequireEnvironment()
 	return &Barrier[T]{db: db, dialect: dialect, results: new(resultTable)}
 }
 
@@ -238,8 +237,7 @@ func (l local[T]) confirmIntact(ctx context.Context, c *Call) error {
 	hasID := ownID != "" && ownID != "0"
 	if hasID {
 		id, err := l.db.QueryString(ctx, l.tx, l.sql.id, c.XID, c.BranchID, c.Op)
-		var pg interface{ SQLState() string }
-		if errors.As(err, &pg) && pg.SQLState() == "25P02" { // in_failed_sql_transaction: the work has failed after all
+		if scope.SQLState(err) == "25P02" { // in_failed_sql_transaction: the work has failed after all
 			l.pending.checkPartial = true
 		}
 		if err != nil {

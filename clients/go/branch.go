@@ -46,8 +46,8 @@ func (c hookClient) Verdict(ctx context.Context, xid string) (verdict scope.Verd
 }
 
 func (hookClient) IsDecided(err error) bool {
-	var e *Error
-	return errors.As(err, &e) && e.Kind != ErrConflict &&
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.Kind != ErrConflict &&
 		(e.HTTPStatus == http.StatusNotFound || e.HTTPStatus == http.StatusConflict || e.HTTPStatus == http.StatusGone)
 }
 
@@ -86,9 +86,8 @@ func (c hookClient) EndWork(xid, key, status string) {
 	}
 	go func() {
 		defer cancel()
-		var e *Error
 		err := c.do(ctx, workRequest(xid, key, status), nil)
-		if errors.As(err, &e) && e.Code != "wrong_state" && (e.HTTPStatus != 0 || !sent.Load()) {
+		if e, ok := errors.AsType[*Error](err); ok && e.Code != "wrong_state" && (e.HTTPStatus != 0 || !sent.Load()) {
 			logf(c.errorLog, "%v; a transaction with open work cannot commit", err)
 		}
 	}()

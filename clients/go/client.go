@@ -85,10 +85,7 @@ func New(config Config) (*Client, error) {
 		traceparent:  config.Traceparent,
 		token:        tokenSource(config.Token, config.TokenFile),
 	}
-	err := scope.CheckEnvironment()
-	if err != nil {
-		return nil, err
-	}
+	var err error
 	if c.noReceipts, err = scope.SelectTargets(config.NoReceipts); err != nil {
 		return nil, err
 	}

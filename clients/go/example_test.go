@@ -42,11 +42,11 @@ func ExampleClient_Retry() {
 		return bankB.QueryRowContext(ctx, add, 30, "bob").Scan(&balance)
 	})
 
-	var failure *treaty.Error
+	failure, _ := errors.AsType[*treaty.Error](err)
 	switch {
 	case err == nil:
 		fmt.Println("transferred")
-	case errors.Is(err, treaty.ErrCommitUnknown) && errors.As(err, &failure):
+	case errors.Is(err, treaty.ErrCommitUnknown) && failure != nil:
 		fmt.Println("pending in", failure.XID) // repeat client.Commit, not the transfer
 	case errors.Is(err, treaty.ErrRollbackHung):
 		fmt.Println("some changes remain:", err)

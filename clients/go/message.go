@@ -34,7 +34,7 @@ func (d Delivery) object() object {
 	for _, pause := range d.Schedule {
 		schedule = append(schedule, milliseconds(pause))
 	}
-	members := object{
+	return object{
 		"to":               optional(d.To),
 		"topic":            optional(d.Topic),
 		"data":             d.Data,
@@ -42,11 +42,8 @@ func (d Delivery) object() object {
 		"headers":          d.Headers,
 		"deliver_after_ms": optional(milliseconds(d.Delay)),
 		"schedule_ms":      schedule,
+		"receipt":          !d.NoReceipt,
 	}
-	if d.NoReceipt { // treatyd 0.9.0 refuses the member, even if it is nil
-		members["receipt"] = false
-	}
-	return members
 }
 
 // Message describes a message for [Client.Publish] or [Barrier.Send].

@@ -46,7 +46,6 @@ func markConflict(header http.Header, s *scope.Scope, status int) {
 // A request from a global transaction cannot write on
 // such a route, except in [Outside]. It gets a 500 if it has tried, or has read there.
 func Public(next http.Handler) http.Handler {
-	scope.RequireEnvironment()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		serveIn(&scope.Scope{Kind: scope.Request, Execution: executionOf(r)}, next, w, r, holdTime)
 	})
@@ -92,7 +91,6 @@ func MiddlewareWith(next http.Handler, options MiddlewareOptions) http.Handler {
 	if options.Hold == 0 {
 		options.Hold = holdTime
 	}
-	scope.RequireEnvironment()
 	if _, err := scope.SelectTargets(nil); err != nil {
 		panic(err)
 	}
@@ -196,9 +194,6 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // prepare returns the request to send, and its call. That is nil if the scope has no interest in the response.
 func (t *Transport) prepare(r *http.Request) (*http.Request, *scope.Call, error) {
-	if err := scope.CheckEnvironment(); err != nil {
-		return nil, nil, err
-	}
 	listed, err := t.lists(r.URL)
 	if err == nil && !listed && mayWrite(r.Method) && r.Context().Value(tryKey{}) == nil {
 		err = scope.Of(r.Context()).RefuseUnlistedCall(r.Method + " " + scope.TargetOf(r.URL))

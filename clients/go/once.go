@@ -35,7 +35,6 @@ type Once struct {
 // NewOnce returns a Once for a driver that has no package of its own.
 // See treatysql.NewOnce and treatypgx.NewOnce.
 func NewOnce[T any](db Database[T], dialect Dialect) *Once {
-	scope.RequireEnvironment()
 	memory := &memoryTable{rows: map[any][2]string{}}
 	return &Once{dialect, autocommit(db, dialect, db.Exec, memory.exec), autocommit(db, dialect, db.QueryString, memory.read)}
 }

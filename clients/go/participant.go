@@ -289,9 +289,9 @@ func (b *Barrier[T]) respond(w http.ResponseWriter, c *Call, body []byte, err er
 	if isUnstarted {
 		err = unstarted.error
 	}
-	var refusal *Refusal
+	refusal, refused := errors.AsType[*Refusal](err)
 	switch {
-	case errors.As(err, &refusal):
+	case refused:
 		status = http.StatusConflict
 	case errors.Is(err, errInProgress):
 		status, refusal = http.StatusTooEarly, &Refusal{"InProgress", errInProgress.Error()}

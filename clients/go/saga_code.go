@@ -151,9 +151,9 @@ func (s SagaFunc[T, In]) runFunction(f *Flow[T]) {
 		return
 	}
 	result, err := s.Run(f, input)
-	var refusal *Refusal
+	refusal, refused := errors.AsType[*Refusal](err)
 	switch {
-	case errors.As(err, &refusal):
+	case refused:
 		f.reach(sagaPlan{Kind: "fail", Name: refusalName(refusal), Message: refusal.Message})
 	case err != nil && (f.barrier == nil || errors.Is(err, ErrPaused)):
 		f.stop(err)

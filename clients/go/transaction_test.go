@@ -222,8 +222,7 @@ func TestCallbacksAndRetriesFollowTheOutcome(t *testing.T) {
 	}
 }
 
-// treatyd 0.9.0 refuses the member "receipt", whatever its value.
-func TestAPublishMarksItsOwnKeyAndNamesOnlyADeclaredReceipt(t *testing.T) {
+func TestAPublishMarksItsOwnKeyAndSaysWhetherItNeedsAReceipt(t *testing.T) {
 	requests := make(chan string, 1)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
@@ -235,12 +234,12 @@ func TestAPublishMarksItsOwnKeyAndNamesOnlyADeclaredReceipt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for declared, member := range map[bool]string{false: `"receipt"`, true: `"receipt":false`} {
+	for declared, member := range map[bool]string{false: `"receipt":true`, true: `"receipt":false`} {
 		deliveries := []treaty.Delivery{{To: "http://partner/hook", NoReceipt: declared}}
 		if _, err := client.Publish(background, treaty.Message{Name: "m", Deliveries: deliveries}); err != nil {
 			t.Fatal(err)
 		}
-		if sent := <-requests; !strings.HasPrefix(sent, "tx-resend.") || strings.Contains(sent, member) != declared {
+		if sent := <-requests; !strings.HasPrefix(sent, "tx-resend.") || !strings.Contains(sent, member) {
 			t.Errorf("with NoReceipt %v, it sent %s", declared, sent)
 		}
 	}

@@ -39,8 +39,5 @@ func Outside(ctx context.Context) context.Context { return scope.With(ctx, scope
 // transaction a local transaction belongs to: xid, or none for "".
 // The packages treatysql and treatypgx send it; so can a hook for another driver.
 func JoinStatement(xid string) (string, error) {
-	if err := scope.CheckEnvironment(); err != nil {
-		return "", err
-	}
 	return (&scope.Scope{XID: xid}).SetStatement()
 }

@@ -46,7 +46,7 @@
           <configuration>
             <!-- The tests log expected errors, and must ignore the settings of the user's own services. -->
             <redirectTestOutputToFile>true</redirectTestOutputToFile>
-            <excludedEnvironmentVariables>TREATY_CA_FILE,TREATY_CERT,TREATY_KEY,TREATY_COMPAT,TREATY_COORDINATOR_URL,TREATY_OUTSIDE,TREATY_SERVER</excludedEnvironmentVariables>
+            <excludedEnvironmentVariables>TREATY_CA_FILE,TREATY_CERT,TREATY_KEY,TREATY_COORDINATOR_URL,TREATY_OUTSIDE,TREATY_SERVER</excludedEnvironmentVariables>
           </configuration>
         </plugin>
       </plugins>

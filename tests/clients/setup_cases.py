@@ -7,13 +7,7 @@ from unittest.mock import ANY
 
 from cases import Service, adapter_case, block, case, insert, outside, runs_in, same, sql, unique
 from escape_cases import in_block, is_refusal, publish
-from queue_cases import process_with, service_with
-from world import LIMIT_S
-
-REFUSAL = (
-    "TREATY_COMPAT asks for a behaviour that Treaty no longer has;"
-    " follow the upgrade steps in the changelog, and unset it"
-)
+from queue_cases import service_with
 
 
 def check_is_safe(s: Service) -> None:
@@ -25,27 +19,9 @@ def check_is_safe(s: Service) -> None:
     assert is_refusal(in_block(s, publish(s, unique())))
 
 
-@adapter_case
-def setup_with_a_low_or_unknown_treaty_compat_stops_the_service(s: Service) -> None:
-    for value in "0.8", "0.99":
-        process = process_with(s, "refused", {"TREATY_COMPAT": value}).start()
-        try:
-            assert process.process.wait(LIMIT_S) != 0, value
-        finally:
-            process.kill()
-        assert REFUSAL in process.log_text(), process.tail()
-
-
-@case
-def setup_passes_with_treaty_compat_0_9_or_empty(s: Service) -> None:
-    for value in " 0.9 ", "":
-        with service_with(s, "passed", {"TREATY_COMPAT": value}) as service:
-            check_is_safe(service)
-
-
 @case
 def setup_with_treaty_server_alone_is_safe(s: Service) -> None:
-    env = {"TREATY_SERVER": s.tc.url, "TREATY_COORDINATOR_URL": None, "TREATY_COMPAT": None}
+    env = {"TREATY_SERVER": s.tc.url, "TREATY_COORDINATOR_URL": None}
     with service_with(s, "server", env) as service:
         check_is_safe(service)
 
@@ -69,7 +45,7 @@ def setup_prefers_an_option_to_both_variables(s: Service) -> None:
 
 
 @runs_in("direct")
-def setup_with_functions_below_version_5_is_refused_until_the_install(s: Service) -> None:
+def setup_with_functions_below_version_6_is_refused_until_the_install(s: Service) -> None:
     def set_version(number: int | str) -> None:
         s.world.admin(
             f"CREATE OR REPLACE FUNCTION treaty_at.version() RETURNS int LANGUAGE sql STABLE AS 'SELECT {number}'"
@@ -77,7 +53,7 @@ def setup_with_functions_below_version_5_is_refused_until_the_install(s: Service
 
     p, ((version,),) = unique(), s.world.admin("SELECT treaty_at.version()")
     writes = [sql(hook, local, insert(p + hook + local)) for hook in s.info["hooks"] for local in ("auto", "commit")]
-    set_version(4)
+    set_version(5)
     try:
         with service_with(s, "version", {}) as service:
             for write in writes:

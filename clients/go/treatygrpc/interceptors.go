@@ -47,7 +47,6 @@ var infrastructure = regexp.MustCompile(`^/grpc\.(?:health|reflection|channelz)\
 // streams has been read to its end, with the status OK. OK
 // without a receipt is an error, and a call whose context is unbound is refused.
 func DialOptions(others ...grpc.DialOption) []grpc.DialOption {
-	scope.RequireEnvironment()
 	return append(slices.Clip(others), grpc.WithChainUnaryInterceptor(callUnary), grpc.WithChainStreamInterceptor(callStream))
 }
 
@@ -198,7 +197,6 @@ func ServerOptions(config Config, others ...grpc.ServerOption) []grpc.ServerOpti
 			panic(fmt.Errorf("treaty: %q is not of the form /package.Service/Method or /package.Service/", name))
 		}
 	}
-	scope.RequireEnvironment()
 	if _, err := scope.SelectTargets(nil); err != nil {
 		panic(err)
 	}

@@ -25,9 +25,6 @@ import (
 
 // NewPool is like [pgxpool.New], with [Configure] applied.
 func NewPool(ctx context.Context, dsn string) (*pgxpool.Pool, error) {
-	if err := scope.CheckEnvironment(); err != nil {
-		return nil, err
-	}
 	config, err := pgxpool.ParseConfig(dsn)
 	if err != nil {
 		return nil, err
@@ -44,7 +41,6 @@ func NewPool(ctx context.Context, dsn string) (*pgxpool.Pool, error) {
 // The hook is a tracer, which runs after the one in config. Do not replace
 // config.Tracer or config.BuildFrontend afterwards.
 func Configure(config *pgx.ConnConfig) {
-	scope.RequireEnvironment()
 	if hasHook(config.Tracer) {
 		return
 	}
@@ -210,7 +206,7 @@ func (c *connection) start(ctx context.Context, kind callKind, args [][]any, que
 	if pgErr, ok := err.(*pgconn.PgError); ok && kind == single && statement.Kind == scope.TextCommit && c.Status() == scope.Idle {
 		// A deferred constraint must look as it does without the hook.
 		c.wire.refuse(pgErr, scope.Idle)
-	} else if kind == single && statement != nil && statement.Probes && errors.As(err, &pgErr) && c.Status() != scope.Closed {
+	} else if pgErr, ok := errors.AsType[*pgconn.PgError](err); ok && kind == single && statement != nil && statement.Probes && c.Status() != scope.Closed {
 		// After a failed EXPLAIN, pgx's next request may only deallocate it, and must not take the refusal.
 		_, _ = c.conn.Exec(unhooked(ctx), ";")
 		c.wire.refuse(pgErr, c.Status())

@@ -22,9 +22,6 @@ import (
 // Open is like [sql.Open], but the database's local transactions join the
 // global transaction of their context.
 func Open(driverName, dsn string) (*sql.DB, error) {
-	if err := scope.CheckEnvironment(); err != nil {
-		return nil, err
-	}
 	// database/sql offers no other way to find a registered driver.
 	plain, err := sql.Open(driverName, dsn)
 	if err != nil {
@@ -44,7 +41,6 @@ func Open(driverName, dsn string) (*sql.DB, error) {
 // Wrap returns a connector for [sql.OpenDB] whose local transactions join the
 // global transaction of their context.
 func Wrap(c driver.Connector) driver.Connector {
-	scope.RequireEnvironment()
 	return connector{c, new(scope.Target)}
 }
 

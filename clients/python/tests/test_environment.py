@@ -9,10 +9,6 @@ import pytest
 
 import treaty
 
-REFUSAL = (
-    "TREATY_COMPAT asks for a behaviour that Treaty no longer has;"
-    " follow the upgrade steps in the changelog, and unset it"
-)
 SUITE = """
 import pytest, treaty
 
@@ -40,33 +36,9 @@ def run_python(variables: dict[str, str], *arguments: str, cwd: Path | None = No
     return subprocess.run([sys.executable, *arguments], env=env, cwd=cwd, capture_output=True, text=True, check=False)
 
 
-@pytest.mark.parametrize("value", ["0.3", "0.8", "0.9.0", "1.0", "yes"])
-def test_the_import_refuses_any_other_treaty_compat(value: str) -> None:
-    done = run_python({"TREATY_COMPAT": value}, "-c", "import treaty.wsgi")
-    assert (done.returncode, done.stderr.splitlines()[-1]) == (1, "ValueError: " + REFUSAL)
-
-
-@pytest.mark.parametrize(
-    "start",
-    [
-        "treaty.Client()",
-        "treaty.begin('pay')",
-        "treaty.wsgi.Middleware(print)",
-        "treaty.asgi.Middleware(print)",
-        "treaty.DBAPIBarrier(print, 'sqlite')",
-        "import sqlalchemy; treaty.sqlalchemy.install(sqlalchemy.create_engine('sqlite://'))",
-    ],
-)
-def test_each_part_refuses_a_treaty_compat_that_is_set_after_the_import(start: str) -> None:
-    program = "import os, treaty.asgi, treaty.sqlalchemy, treaty.wsgi; os.environ['TREATY_COMPAT'] = '0.8'; " + start
-    done = run_python({"TREATY_COORDINATOR_URL": "no address"}, "-c", program)
-    assert (done.returncode, done.stderr.splitlines()[-1]) == (1, "ValueError: " + REFUSAL)
-
-
-@pytest.mark.parametrize("option", ["servers", "compat"])
-def test_an_unknown_option_is_refused(option: str) -> None:
-    with pytest.raises(TypeError, match="unknown setting: " + option):
-        treaty.Client(**{option: "0.9"})  # type: ignore[arg-type]
+def test_an_unknown_option_is_refused() -> None:
+    with pytest.raises(TypeError, match="unknown setting: address"):
+        treaty.Client(address="http://127.0.0.1:1")  # type: ignore[call-arg]
 
 
 def test_one_line_gives_a_suite_the_test_mode(tmp_path: Path) -> None:

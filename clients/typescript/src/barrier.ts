@@ -5,7 +5,6 @@ import { ConflictError, isConflict, RefusedError, shareAcrossCopies, UnknownOutc
 import { OWN_SQL } from './hook.js';
 import { parseJson, stringifyJson } from './json.js';
 import { NotedFailures } from './receipts/swallowed.js';
-import { checkSettings } from './settings.js';
 import { guardWork } from './work-guard.js';
 
 /** Names one operation of one branch, as the query of the coordinator's call does. */
@@ -332,7 +331,6 @@ export class Barrier<Connection> {
 	#createResultsAt = 0;
 
 	private constructor(connect: () => Promise<Session<Connection>>, table: string, sql: Statements) {
-		checkSettings();
 		this.#connect = connect;
 		this.#table = table;
 		this.#sql = sql;

@@ -20,9 +20,7 @@ const scopes = ((globalThis as { [SCOPES]?: AsyncLocalStorage<Scope | undefined>
 
 /** Code that has no xid, although a transaction depends on it. Unlike in `outside()`, its work must not escape. */
 export type Place =
-	| Unjoined
-	// The barrier of another installed copy of the package may have no `conflicts`.
-	| { kind: 'barrier'; gid: string; connection: unknown; ended: boolean; conflicts?: NotedFailures };
+	Unjoined | { kind: 'barrier'; gid: string; connection: unknown; ended: boolean; conflicts: NotedFailures };
 const PLACES = Symbol.for('treaty.place');
 const places = ((globalThis as { [PLACES]?: AsyncLocalStorage<Place | undefined> })[PLACES] ??=
 	new AsyncLocalStorage());

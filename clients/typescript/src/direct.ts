@@ -78,20 +78,16 @@ export interface Target {
 	/** Texts whose gates have failed because DDL has changed their results. Their own prepared statements would fail too. */
 	outdatedTexts?: Set<string>;
 	writingRoutines?: WritingRoutines;
-	/** Of capture's functions, when a connection last asked. */
-	captureVersion?: number;
 }
 
 type ServerError = Error & { code?: string; hint?: string; severity?: string };
 
 const EXPLAIN = 'EXPLAIN (VERBOSE, FORMAT JSON) ';
-const CAPTURE_VERSION_MIN = 5;
+const CAPTURE_VERSION_MIN = 6;
 /** The session's treaty.strict. Without one, capture may enforce it for the login. */
 const STRICT_SETTING =
 	"SELECT coalesce(nullif(pg_catalog.current_setting('treaty.strict', true), ''), treaty_at.is_enforced()::text)";
 const AFTER_READ = 'treaty_at.after_read()';
-/** The first version with before_statement(), after_read_or_repeat(), after_error() and enter_outside(). */
-const REREAD_VERSION = 6;
 const REREADS_MAX = 10;
 /** A plan does not show these effects. */
 const CREATES = /\b(?:DECLARE|INTO)\b/i;
@@ -110,15 +106,10 @@ export function isRealServer(error: unknown): boolean {
 }
 
 /** Throws unless the database has a capture that the package can use. Without any, it throws the server's refusal of the SET, with advice. */
-export async function requireCapture(wire: Wire, target: Target, refusal: Error): Promise<void> {
-	// This query keeps the next from failing: the first version of capture has no version().
-	const state = await wire.query(
-		"SELECT CASE WHEN pg_catalog.to_regprocedure('treaty_at.seal(text)') IS NULL THEN 'absent'" +
-			" WHEN pg_catalog.to_regprocedure('treaty_at.version()') IS NULL THEN 'old' ELSE 'versioned' END",
-	);
-	if (state === 'absent') throw lacksCapture(refusal);
-	target.captureVersion = state === 'versioned' ? Number(await wire.query('SELECT treaty_at.version()')) : 1;
-	if (target.captureVersion >= CAPTURE_VERSION_MIN) return;
+export async function requireCapture(wire: Wire, refusal: Error): Promise<void> {
+	if (!(await wire.query("SELECT pg_catalog.to_regprocedure('treaty_at.version()')::text")))
+		throw lacksCapture(refusal);
+	if (Number(await wire.query('SELECT treaty_at.version()')) >= CAPTURE_VERSION_MIN) return;
 	throw unsupported(
 		`capture's functions in the database ${wire.database} are too old for this package; run "treaty at install DSN" again`,
 	);
@@ -334,13 +325,9 @@ export class DirectSession {
 		return this.wire.status === 'open' || this.wire.status === 'failed';
 	}
 
-	get #errorsWait(): boolean {
-		return this.#probes && (this.target.captureVersion ?? 0) >= REREAD_VERSION;
-	}
-
 	/** Tells whether a statement without an xid waits for undecided rows. Returns undefined if the server must be asked. */
 	#guards({ sql = '', text, isOwn, barrierGid }: Issued): boolean | undefined {
-		if (!text.accessesRows || isOwn || (this.target.captureVersion ?? 0) < REREAD_VERSION) return false;
+		if (!text.accessesRows || isOwn) return false;
 		if (text.writesOrLocks || barrierGid !== undefined || (text.fetches && this.#local?.cursorLock)) return true;
 		if (!text.changesRows) return false;
 		return this.target.writingRoutines?.isCalledIn(sql) ?? (scansOf(sql) === 'none' ? false : undefined);
@@ -367,8 +354,7 @@ export class DirectSession {
 
 	/** Refuses a text that ends its own transactions, unless the extension makes it wait. */
 	async #requireHook(): Promise<void> {
-		if (this.wire.status !== 'failed' && (this.target.captureVersion ?? 0) >= REREAD_VERSION)
-			await this.#askCapture('SELECT treaty_at.require_hook()');
+		if (this.wire.status !== 'failed') await this.#askCapture('SELECT treaty_at.require_hook()');
 	}
 
 	async #check({ xid, sql, text, isOwn }: Issued): Promise<void> {
@@ -514,7 +500,7 @@ export class DirectSession {
 
 	/** Makes sure that the session knows the innermost savepoint during a statement. */
 	async #prepareRewind(savepoints: Savepoints, kind: Kind, { sql }: Issued): Promise<void> {
-		const command = this.#errorsWait && savepoints.prepare(kind, sql);
+		const command = this.#probes && savepoints.prepare(kind, sql);
 		try {
 			if (command) await this.wire.query(command);
 		} catch (error) {
@@ -581,7 +567,7 @@ export class DirectSession {
 				"the hook cannot make a custom submittable wait for undecided rows; use a query or pg-cursor, or SET LOCAL treaty.reads = 'undecided'",
 			);
 		const isPlain = isExplicit && readWait && scans === 'plan' && !lockWait && !text.writes && !CREATES.test(sql);
-		const rereads = isPlain && (this.target.captureVersion ?? 0) >= REREAD_VERSION && call.bound(sql)?.canDropRows;
+		const rereads = isPlain && call.bound(sql)?.canDropRows;
 		for (let left = rereads ? REREADS_MAX : 0; left > 0 && readWait; left--) {
 			const tag = await send(`SELECT ${AFTER_READ}`); // holds the rows back
 			if (tag === undefined) return { tag };
@@ -609,7 +595,7 @@ export class DirectSession {
 			const local: Partial<Local> = this.#local ?? {};
 			// An error of the seal ends all savepoints.
 			const { rewind } = (!local.ending && local.savepoints) || new Savepoints();
-			const fields = this.#errorsWait && fieldsOf(error);
+			const fields = this.#probes && fieldsOf(error);
 			if (fields && this.wire.status === 'busy' && member.xid !== undefined) {
 				const refusal = unsupported(
 					`a custom submittable has failed in ${member.xid}, and the hook cannot check whether an undecided row has caused that; use a query, pg-cursor or pg-copy-streams`,
@@ -648,7 +634,7 @@ export class DirectSession {
 		try {
 			return await send();
 		} catch (error) {
-			const fields = member.xid === undefined && (this.target.captureVersion ?? 0) >= REREAD_VERSION && fieldsOf(error);
+			const fields = member.xid === undefined && fieldsOf(error);
 			if (!fields || this.wire.status !== 'idle') throw error;
 			const report = JSON.stringify({ ...fields, age_ms: performance.now() - sent });
 			try {
@@ -692,7 +678,7 @@ export class DirectSession {
 	/** Explains a text with literals inside capture, and waits. After null, the hook must send the EXPLAIN. */
 	async #beforeStatement(bound: BoundText): Promise<string | null> {
 		const { text, values, declared } = bound;
-		if ((this.target.captureVersion ?? 0) < REREAD_VERSION || !hasLiteral(text) || !isSendable(bound)) return null;
+		if (!hasLiteral(text) || !isSendable(bound)) return null;
 		if (values.length === 0) return this.wire.query('SELECT treaty_at.before_statement($1)::text', [text]);
 		const query = await this.wire.query('SELECT treaty_at.plan_query($1, $2)', [text, `{${declared.join()}}`]);
 		const plan = query && (await bound.sendWith(query));

@@ -3,7 +3,7 @@
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import { conflictHeaders } from './conflict.js';
 import { warn } from './errors.js';
-import { cannotJoin, refusalOf } from './receipts/escape.js';
+import { cannotJoin } from './receipts/escape.js';
 import type { Unjoined } from './receipts/execution.js';
 import { watchRequest } from './receipts/frameworks.js';
 import { RECEIPT_HEADER, RESULT_HEADERS } from './receipts/wire.js';
@@ -114,7 +114,7 @@ function applyHead(response: ServerResponse, args: unknown[]): void {
 /** Call it at the start of a response. Returns the one to send instead, if the request has read without joining, or has had work refused. */
 export function refusedResponse(unjoined: Unjoined, status: number): StoredResponse | undefined {
 	if (status !== 401) cannotJoin(unjoined); // else a login check has answered before the route could join
-	const refusal = refusalOf(unjoined);
+	const { refusal } = unjoined;
 	if (refusal) warn(refusal);
 	return refusal && errorResponse(500, 'Refused', refusal.message);
 }

@@ -15,7 +15,6 @@ import {
 	WorkTracker,
 } from './hook.js';
 import { findMikroOrm } from './orms/mikro-orm.js';
-import { checkSettings } from './settings.js';
 import { TestSession } from './testing/session.js';
 import { inTestMode, isMock } from './testing/stand-in.js';
 
@@ -56,7 +55,6 @@ interface Pool {
  * its caller's global transaction, or in none. Call it before the first query. It returns its argument.
  */
 export function hookMysql2<T extends { query: unknown; execute: unknown }>(target: T): T {
-	checkSettings();
 	findMikroOrm();
 	const wrapper = target as { pool?: object; connection?: object };
 	const core = hasMethod(target, 'addCommand') ? target : (wrapper.pool ?? wrapper.connection ?? target);

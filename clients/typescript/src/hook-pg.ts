@@ -17,7 +17,6 @@ import {
 import { findMikroOrm } from './orms/mikro-orm.js';
 import { hookPrisma } from './orms/prisma.js';
 import { type Callback, checkQuery, type Client, endAbandoned, PgCall, PgWire, type Submittable } from './pg-wire.js';
-import { checkSettings } from './settings.js';
 import { TestSession } from './testing/session.js';
 import { inTestMode, isMock } from './testing/stand-in.js';
 
@@ -31,7 +30,6 @@ const addressOf = ({ host, port, database, user }: Client) => JSON.stringify([ho
  * connect to PostgreSQL with capture, or to treaty-proxy. Call it before the first query. It returns its argument.
  */
 export function hookPg<T extends { query: unknown; connect: unknown }>(target: T): T {
-	checkSettings();
 	findMikroOrm();
 	hookPrisma();
 	if ('totalCount' in target && hasMethod(target, 'prependListener')) {
@@ -132,7 +130,7 @@ function hookClient(client: Client): void {
 					{ cause: error },
 				);
 			await wire.ready();
-			await requireCapture(wire, target, error as Error);
+			await requireCapture(wire, error as Error);
 			peer = 'capture';
 		}
 		peers.set(address, peer);

@@ -28,7 +28,6 @@ import {
 	textOf,
 	valuesOf,
 } from './postgres-wire.js';
-import { checkSettings } from './settings.js';
 import { TestSession } from './testing/session.js';
 import { inTestMode, isMock } from './testing/stand-in.js';
 
@@ -61,7 +60,6 @@ interface Pool extends Target {
  * connect to PostgreSQL with capture, or to treaty-proxy. Call it before the first query. It returns its argument.
  */
 export function hookPostgres<T extends { unsafe: unknown; reserve: unknown; begin: unknown }>(target: T): T {
-	checkSettings();
 	if (typeof target !== 'function' || !hasMethod(target, 'reserve') || !hasMethod(target, 'begin')) {
 		if (isMock(target)) return target;
 		throw new TypeError(
@@ -437,7 +435,7 @@ class Lease {
 			this.#peer = 'proxy';
 		} catch (error) {
 			if (this.#peer || !isRealServer(error)) throw error;
-			await requireCapture(wire, this.pool, error as Error);
+			await requireCapture(wire, error as Error);
 			this.#peer = 'capture';
 		}
 		return (this.pool.peer = this.#peer) === 'capture';

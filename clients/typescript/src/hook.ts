@@ -75,7 +75,7 @@ export const OWN_SQL = Symbol.for('treaty.ownSql');
 /** Call it at the start of a statement, and its result with the application's error. A scope or a barrier notes a conflict. */
 export function watchStatement(sql: unknown, valuesOf: ValuesOf): Finish | undefined {
 	const place = currentPlace();
-	const conflict = place?.kind === 'barrier' ? place.conflicts?.start(sql, valuesOf) : undefined;
+	const conflict = place?.kind === 'barrier' ? place.conflicts.start(sql, valuesOf) : undefined;
 	if (!conflict) return currentScope()?.watchStatement(sql, valuesOf);
 	return (error) => {
 		if (!error) conflict.succeeded();

@@ -19,7 +19,6 @@ import { readXid } from './propagation.js';
 import type { AskedRequest } from './receipts/execution.js';
 import { RECEIPT_HEADER, THROWN_HEADER } from './receipts/wire.js';
 import { Scope } from './scope.js';
-import { checkSettings } from './settings.js';
 import { inTestMode } from './testing/stand-in.js';
 import type { OnceOptions } from './types.js';
 import { isUpload, uploadDigest } from './upload.js';
@@ -69,7 +68,6 @@ export class Once {
 	readonly #isMysql: boolean;
 
 	private constructor(isMysql: boolean, query: Query) {
-		checkSettings();
 		this.#isMysql = isMysql;
 		const memory = memoryTable();
 		this.#query = (sql, values) => (inTestMode() ? memory : query)(sql, values);

@@ -20,7 +20,6 @@ import { type AskedRequest, Unjoined } from './receipts/execution.js';
 import { watchRequest } from './receipts/frameworks.js';
 import { CALL_HEADER, listNoReceipts, READ_ONLY_HEADER } from './receipts/wire.js';
 import { Scope } from './scope.js';
-import { checkSettings } from './settings.js';
 import { isMockResponse } from './testing/stand-in.js';
 import { watchBody } from './stream.js';
 
@@ -110,7 +109,6 @@ function contextOf(response: ServerResponse, asked: AskedRequest | undefined) {
 
 /** Middleware for the whole application: it binds each request to no transaction, and ignores its xid headers. */
 export function publicMiddleware(): Middleware {
-	checkSettings();
 	return middleware('web.publicRoute()', (request, response, next) =>
 		enterRequest(contextOf(response, watchRequest(request)), [request, response], next),
 	);
@@ -124,7 +122,6 @@ export function publicMiddleware(): Middleware {
  * open after `holdMs` (default: 10,000), it responds with 500. An error response after a lock conflict is marked for the caller's `retry()`.
  */
 export function xidMiddleware(options: { required?: boolean; holdMs?: number } = {}): Middleware {
-	checkSettings(options);
 	const { required = false, holdMs = HOLD_MS } = options;
 	return middleware('web.join()', (request, response, next) => {
 		const xid = readXid((name) => request.headers[name]) ?? (required ? NO_XID : undefined);
@@ -147,7 +144,6 @@ export function xidMiddleware(options: { required?: boolean; holdMs?: number } =
 
 /** Returns the headers that pass the caller's xid on, for any HTTP client. Send them only to your own services. They ask for no receipt. */
 export function xidHeaders(): Record<string, string> {
-	checkSettings();
 	const xid = currentXid();
 	const scope = currentScope();
 	if (scope?.execution) {
@@ -203,7 +199,6 @@ async function trackCall(call: ServiceCall, send: () => Promise<Response>, follo
 
 /** Returns a `fetch` that sends the caller's xid to the listed origins, such as `http://stock:8080`, and to no others. */
 export function xidFetch(origins: readonly string[], baseFetch?: typeof fetch): typeof fetch {
-	checkSettings();
 	const allowed = new Set(origins.map((origin) => new URL(origin).origin));
 	if (allowed.has('null')) throw new TypeError('each origin must start with http:// or https://');
 	listNoReceipts();

@@ -3,7 +3,6 @@ import { setImmediate } from 'node:timers/promises';
 import { isConflict, RejectedError } from './errors.js';
 import { type AskedRequest, Execution } from './receipts/execution.js';
 import { isBusy, NotedFailures, type ValuesOf } from './receipts/swallowed.js';
-import { COMPAT_FOR_COPIES } from './settings.js';
 
 /** Ends a piece of work, with its error if it failed. Only the first call counts. */
 export type Finish = (error?: unknown) => void;
@@ -46,7 +45,6 @@ export class Scope {
 	/** Its code has received a callee's thrown decline. */
 	declined: Error | undefined;
 	readonly conflicts = new NotedFailures();
-	readonly compat = COMPAT_FOR_COPIES;
 	/** The keys from its callees' receipts. */
 	readonly keys = new Set<string>();
 	/** Set if the request asks for a receipt. */

@@ -14,7 +14,6 @@ import {
 	UnknownOutcomeError,
 } from './errors.js';
 import { asString, parseObject, stringifyJson } from './json.js';
-import { checkSettings } from './settings.js';
 import { testMode } from './testing/stand-in.js';
 import type { TreatyOptions } from './types.js';
 
@@ -143,7 +142,6 @@ export class Transport {
 	#outage: { first: number; last: number } | undefined;
 
 	constructor(options: TreatyOptions) {
-		checkSettings(options);
 		const env = (name: string) => process.env[name] || undefined;
 		const read = (file: string | undefined) => (file === undefined ? undefined : readFileSync(file));
 		const given = options.coordinatorUrl?.length ? options.coordinatorUrl : undefined;

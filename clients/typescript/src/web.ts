@@ -28,7 +28,6 @@ import { watchHono } from './receipts/frameworks.js';
 import { CALL_HEADER } from './receipts/wire.js';
 import type { SagaFunction } from './saga.js';
 import { Scope } from './scope.js';
-import { checkSettings } from './settings.js';
 import type { OnceOptions } from './types.js';
 
 /** The part of Hono's `Context` that the adapter uses. */
@@ -274,7 +273,6 @@ async function respondUnjoined(source: Source, next: Next): Promise<Response> {
 
 /** Binds a request to no transaction, and ignores its xid headers. In Hono, use it for the whole application. */
 export function publicRoute(): Middleware {
-	checkSettings();
 	return middleware('web.publicRoute()', respondUnjoined);
 }
 
@@ -283,7 +281,6 @@ export function publicRoute(): Middleware {
  * It holds the response and marks a lock conflict as `xidMiddleware()` does.
  */
 export function join(options: JoinOptions = {}): Middleware {
-	checkSettings(options);
 	return middleware('web.join()', async (source, next) => {
 		if (joined.has(source)) return passOn(source, next);
 		const xid = readXid((name) => requestOf(source).headers.get(name));

@@ -589,7 +589,7 @@ await test('once capture is gone, every connection says so', async (t) => {
 	await Promise.all([first.query('SELECT 1'), second.query('SELECT 1')]);
 	const rename = (from: string, to: string) =>
 		admin.query(
-			`ALTER FUNCTION treaty_at.${from}join(text, boolean) RENAME TO "${to}join"; ALTER FUNCTION treaty_at.${from}seal(text) RENAME TO ${to}seal`,
+			`ALTER FUNCTION treaty_at.${from}join(text, boolean) RENAME TO "${to}join"; ALTER FUNCTION treaty_at.${from}version() RENAME TO ${to}version`,
 		);
 	await rename('', 'hidden_');
 	try {

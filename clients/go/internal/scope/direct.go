@@ -29,7 +29,7 @@ const (
 
 	noCapture = `treaty: this database has neither capture nor a proxy: run "treaty at install DSN" and "treaty agent", or connect through treaty-proxy: %w`
 
-	captureVersionMin = 5
+	captureVersionMin = 6
 	oldCapture        = `treaty: refused: capture's functions in this database are too old for this package; run "treaty at install DSN" again`
 )
 
@@ -109,8 +109,7 @@ type Counter interface {
 
 // Target is what the connections of one pool know about their server.
 type Target struct {
-	direct   atomic.Bool  // it has capture, of captureVersionMin or later
-	version  atomic.Int64 // of capture's functions, when a connection last asked
+	direct   atomic.Bool // it has capture, of captureVersionMin or later
 	compiled probeCache
 	routines atomic.Pointer[writingRoutines]
 }
@@ -176,10 +175,8 @@ func (d *Direct) Detect(ctx context.Context, conn Conn, err error) error {
 	if SQLState(err) != "42704" {
 		return err
 	}
-	// The first query keeps the second from failing: the first version of capture has no version().
-	state, failure := conn.Query(ctx, "SELECT CASE WHEN pg_catalog.to_regprocedure('treaty_at.seal(text)') IS NULL THEN 'absent'"+
-		" WHEN pg_catalog.to_regprocedure('treaty_at.version()') IS NULL THEN 'old' ELSE 'versioned' END")
-	if state == "versioned" {
+	state, failure := conn.Query(ctx, "SELECT CASE WHEN pg_catalog.to_regprocedure('treaty_at.version()') IS NULL THEN 'absent' ELSE 'present' END")
+	if state == "present" {
 		state, failure = conn.Query(ctx, "SELECT treaty_at.version()::text")
 	}
 	version, _ := strconv.ParseInt(state, 10, 64)
@@ -192,7 +189,6 @@ func (d *Direct) Detect(ctx context.Context, conn Conn, err error) error {
 		Of(ctx).drop(err)
 		return err
 	}
-	d.target.version.Store(version)
 	d.target.direct.Store(true)
 	return nil
 }
@@ -896,10 +892,15 @@ func (d *Direct) Abandon(err error) {
 	d.end(err, false)
 }
 
+// pgError is a server's error from pgx or lib/pq.
+type pgError interface {
+	error
+	SQLState() string
+}
+
 // SQLState returns the SQLSTATE of the PostgreSQL error that err wraps, or "".
 func SQLState(err error) string {
-	var pg interface{ SQLState() string }
-	if errors.As(err, &pg) {
+	if pg, ok := errors.AsType[pgError](err); ok {
 		return pg.SQLState()
 	}
 	return ""
@@ -907,8 +908,7 @@ func SQLState(err error) string {
 
 // pgField reads a field of an error of pgx or lib/pq, since this module imports no driver.
 func pgField(err error, name string) string {
-	var pg interface{ SQLState() string }
-	if errors.As(err, &pg) {
+	if pg, ok := errors.AsType[pgError](err); ok {
 		if v := reflect.Indirect(reflect.ValueOf(pg)); v.Kind() == reflect.Struct && v.FieldByName(name).Kind() == reflect.String {
 			return v.FieldByName(name).String()
 		}

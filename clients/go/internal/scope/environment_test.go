@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"treaty.invalid/treaty"
-	"treaty.invalid/treaty/treatysql"
 )
 
 func TestTheOptionWinsOverBothVariablesAndTheCoordinatorURLOverTheServer(t *testing.T) {
@@ -35,46 +34,5 @@ func TestTheOptionWinsOverBothVariablesAndTheCoordinatorURLOverTheServer(t *test
 		if xid, err := client.Begin(context.Background(), "case", treaty.TxOptions{}); xid != c.expected {
 			t.Errorf("got %q and %v, expected %s", xid, err, c.expected)
 		}
-	}
-}
-
-func TestEachEntryPointRefusesACompatThatIsGone(t *testing.T) {
-	const refusal = "TREATY_COMPAT asks for a behaviour that Treaty no longer has; follow the upgrade steps in the changelog, and unset it"
-	callee := httptest.NewServer(http.NotFoundHandler())
-	defer callee.Close()
-	get := func() error {
-		response, err := (&treaty.Transport{Origins: []string{callee.URL}}).RoundTrip(httptest.NewRequest("GET", callee.URL, nil))
-		if err == nil {
-			response.Body.Close()
-		}
-		return err
-	}
-	panicOf := func(construct func()) func() error {
-		return func() (err error) {
-			defer func() { err, _ = recover().(error) }()
-			construct()
-			return nil
-		}
-	}
-	for name, start := range map[string]func() error{
-		"New":           func() error { _, err := treaty.New(treaty.Config{}); return err },
-		"JoinStatement": func() error { _, err := treaty.JoinStatement(""); return err },
-		"Transport":     get,
-		"Public":        panicOf(func() { treaty.Public(nil) }),
-		"RequireXID":    panicOf(func() { treaty.RequireXID(nil) }),
-		"Wrap":          panicOf(func() { treatysql.Wrap(nil) }),
-		"NewBarrier":    panicOf(func() { treatysql.NewBarrier(nil, treaty.PostgreSQL) }),
-		"NewOnce":       panicOf(func() { treatysql.NewOnce(nil, treaty.PostgreSQL) }),
-	} {
-		for value, passes := range map[string]bool{"": true, "0.9": true, " 0.9\n": true, "0.8": false, "0.10": false, "yes": false} {
-			t.Setenv("TREATY_COMPAT", value)
-			if err := start(); passes && err != nil || !passes && fmt.Sprint(err) != refusal {
-				t.Errorf("%s with %q: got %v", name, value, err)
-			}
-		}
-	}
-	t.Setenv("TREATY_COMPAT", "0.5")
-	if _, err := treatysql.Open("pgx", ""); fmt.Sprint(err) != refusal {
-		t.Errorf("Open: got %v", err)
 	}
 }

@@ -107,7 +107,7 @@ func (d *Direct) prepareRewind(conn Conn, st *Statement) (err error) {
 }
 
 func (d *Direct) errorsWait() bool {
-	return (d.local.joined || d.local.guards) && d.probes == "on" && d.target.version.Load() >= rereadVersion
+	return (d.local.joined || d.local.guards) && d.probes == "on"
 }
 
 // joinDistinct returns a call's queries as one text for jsonb, which has no NUL. A line break ends each one's last comment.

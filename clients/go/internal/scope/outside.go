@@ -58,7 +58,7 @@ func (s *Scope) entry() string {
 // requireHook refuses a text that ends its own transactions, unless the extension makes it wait.
 func (st *Statement) requireHook(conn Conn) error {
 	d := st.direct
-	if d.target.version.Load() < rereadVersion || st.ctx.Value(ownSQLKey{}) != nil || d.status == Failed {
+	if st.ctx.Value(ownSQLKey{}) != nil || d.status == Failed {
 		return nil
 	}
 	return d.noteUninstall(conn.Exec(st.ctx, "SELECT treaty_at.require_hook()"))
@@ -68,7 +68,7 @@ func (st *Statement) requireHook(conn Conn) error {
 func (st *Statement) isGuarded(conn Conn) (bool, error) {
 	d := st.direct
 	switch {
-	case st.Kind != TextQuery || !st.AccessesRows || d.target.version.Load() < rereadVersion || st.ctx.Value(ownSQLKey{}) != nil:
+	case st.Kind != TextQuery || !st.AccessesRows || st.ctx.Value(ownSQLKey{}) != nil:
 		return false, nil
 	case st.WritesOrLocks || st.scope.BarrierGID != "" || st.Fetches && d.local.cursorLock != NoLock:
 		return true, nil

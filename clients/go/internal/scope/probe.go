@@ -17,8 +17,6 @@ import (
 const (
 	explainPrefix = "EXPLAIN (VERBOSE, FORMAT JSON) "
 	explainedMax  = 100 // statements of a batch
-
-	rereadVersion = 6 // the first with before_statement(), after_read_or_repeat(), after_error() and enter_outside()
 	rereadsMax    = 10
 )
 
@@ -130,7 +128,7 @@ func (st *Statement) endNoWait(conn Conn, err error) error {
 // canReread reports whether the call is a single plain read in an explicit local transaction.
 func (st *Statement) canReread() bool {
 	return !st.Wrapped && !st.Writes && st.Lock == NoLock && st.Scans == ScansPlan && len(st.queries) == 1 &&
-		st.rereads < rereadsMax && st.direct.target.version.Load() >= rereadVersion && !creates.MatchString(st.queries[0])
+		st.rereads < rereadsMax && !creates.MatchString(st.queries[0])
 }
 
 // checkOrReread is after_read(). In place of a conflict, it may probe anew, and the hook must then drop the rows and read again.
@@ -145,7 +143,7 @@ func (st *Statement) checkOrReread(conn Conn) (again bool, _ error) {
 
 // probePlans shows the statement's plans to capture, which waits for the present holders.
 func (st *Statement) probePlans(conn Conn) error {
-	waits, err := st.showPlans(conn, st.direct.target.version.Load() >= rereadVersion)
+	waits, err := st.showPlans(conn, true)
 	if err == nil && waits == "" { // capture could not explain a text, so its own EXPLAIN must tell why
 		st.plans = nil
 		waits, err = st.showPlans(conn, false)

@@ -12,7 +12,7 @@ import (
 	"os"
 	"path"
 	"regexp"
-	"sort"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -223,8 +223,8 @@ func TestReceiptsAgreeWithTheSharedCases(t *testing.T) {
 			for event, times := range c.events {
 				got = append(got, strings.TrimSuffix(fmt.Sprintf("%s*%d", event, times), "*1"))
 			}
-			sort.Strings(got)
-			sort.Strings(expected)
+			slices.Sort(got)
+			slices.Sort(expected)
 			if fmt.Sprint(got) != fmt.Sprint(expected) {
 				t.Errorf("got %v, expected %v", got, expected)
 			}

@@ -40,8 +40,11 @@ func rowOf(err error) string {
 
 // protocolField reads an error of Bun's pgdriver, which works only through the proxy.
 func protocolField(err error, code byte) string {
-	var pg interface{ Field(byte) string }
-	if errors.As(err, &pg) {
+	type bunError interface {
+		error
+		Field(byte) string
+	}
+	if pg, ok := errors.AsType[bunError](err); ok {
 		return pg.Field(code)
 	}
 	return ""

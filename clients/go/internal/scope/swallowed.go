@@ -1,12 +1,13 @@
 package scope
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
 	"reflect"
-	"sort"
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -173,7 +174,7 @@ func writeValue(w io.Writer, v reflect.Value, depth int) bool {
 		}
 	case kind == reflect.Map && v.CanInterface() && v.Type().Key().Kind() == reflect.String: // a private map may have a lock
 		names := v.MapKeys()
-		sort.Slice(names, func(a, b int) bool { return names[a].String() < names[b].String() })
+		slices.SortFunc(names, func(a, b reflect.Value) int { return cmp.Compare(a.String(), b.String()) })
 		for _, name := range names {
 			parts = append(parts, name, v.MapIndex(name))
 		}

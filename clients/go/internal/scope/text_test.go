@@ -3,7 +3,7 @@ package scope
 import (
 	"encoding/json"
 	"os"
-	"sort"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -28,7 +28,7 @@ func wordsOf(text Text, backslashes bool) string {
 }
 
 func sorted(words []string) string {
-	sort.Strings(words)
+	slices.Sort(words)
 	return strings.Join(words, " ")
 }
 

@@ -20,8 +20,8 @@ type Verdict struct {
 // ExplainCancel rewrites the driver's error if the deadlock detector has caused it. The error keeps its
 // type, so that the application sees the same as through the proxy. Start and Finish call it too. It accepts a nil receiver.
 func (st *Statement) ExplainCancel(err error) {
-	var pg interface{ SQLState() string }
-	if st == nil || st.askedForVerdict || !errors.As(err, &pg) || pg.SQLState() != "57014" {
+	pg, ok := errors.AsType[pgError](err)
+	if st == nil || st.askedForVerdict || !ok || pg.SQLState() != "57014" {
 		return
 	} else if st.scope == nil || st.scope.XID == "" || st.ctx.Err() != nil {
 		return

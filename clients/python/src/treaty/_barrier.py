@@ -25,7 +25,6 @@ from typing import Any, Literal, NamedTuple, cast
 
 from ._calls.deadline import sever_connection
 from ._context import BarrierWork, current_binding, outside
-from ._coordinator import check_environment
 from ._direct.outside import own_sql
 from ._errors import Diagnosis, Error, Refused, Unknown, is_conflict, is_in_failed_transaction
 from ._io import as_async, run
@@ -199,7 +198,6 @@ def _partial_error(row: Row) -> Unknown:
 
 class BaseBarrier[DB](ABC):
     def __init__(self, dialect: str, table: str) -> None:
-        check_environment()
         self.dialect = "mysql" if dialect == "mariadb" else dialect
         if self.dialect not in _DIALECTS:
             raise ValueError(f"the barrier supports postgresql, mysql and sqlite, not {dialect}")

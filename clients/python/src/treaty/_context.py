@@ -44,7 +44,7 @@ _NEEDS_MIDDLEWARE = (
 _CALLEE_CONFLICT = "a called service met a lock conflict; run the transaction again"
 _SWALLOWED = "a statement met a lock conflict, and was not repeated; run the transaction again"
 _DROPPED = "a statement met a lock conflict, a refusal or a failed registration, and was not repeated"
-_NO_STATEMENT = object()
+_NO_STATEMENT = sentinel("_NO_STATEMENT")
 
 
 def _new_failure_key(error: BaseException) -> object:

@@ -21,15 +21,6 @@ BACKOFF_FIRST, BACKOFF_MAX = 0.05, 1.0
 _BEGIN_PATHS = ("transactions", "sagas", "messages")
 
 
-def check_environment() -> None:
-    """Runs at the import, and again as each part starts, because a program may load its .env file in between."""
-    if os.environ.get("TREATY_COMPAT", "").strip() not in ("", "0.9"):
-        raise ValueError(
-            "TREATY_COMPAT asks for a behaviour that Treaty no longer has;"
-            " follow the upgrade steps in the changelog, and unset it"
-        )
-
-
 class Settings(TypedDict, total=False):
     """The keyword arguments of configure(), Client and AsyncClient. They override the environment.
 
@@ -87,7 +78,6 @@ class Coordinator:
     def __init__(self, settings: Settings) -> None:
         if unknown := settings.keys() - Settings.__annotations__.keys():
             raise TypeError("unknown setting: " + ", ".join(sorted(unknown)))
-        check_environment()
         self._settings = settings
         self._connections = Connections(partial(_tls_context, settings))
         self._leader: str | None = None
@@ -103,7 +93,6 @@ class Coordinator:
     @cached_property
     def _servers(self) -> list[str]:
         """The environment is read at the first request."""
-        check_environment()
         given = (
             self._settings.get("coordinator_url")
             or os.environ.get("TREATY_COORDINATOR_URL")

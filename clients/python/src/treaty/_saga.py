@@ -28,7 +28,7 @@ Json = dict[str, Any]
 _ACTIONS = ("step", "undoable", "pivot")
 # How long a call waits for the pool: half of the step's timeout, within these bounds.
 _POOL_WAIT_MIN_S, _POOL_WAIT_MAX_S = 0.5, 5.0
-_NO_ARGUMENT: Any = object()
+_NO_ARGUMENT = sentinel("_NO_ARGUMENT")
 _working: ContextVar[object] = uninherited("treaty_saga_work")  # the pass whose action or undo runs
 
 

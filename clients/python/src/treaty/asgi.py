@@ -24,7 +24,6 @@ from ._calls.execution import end_execution, start_execution
 from ._calls.frameworks import DROPPED, enter_starlette, note_handled_exception, watch_asgi, watch_starlette
 from ._calls.wire import SAFE_METHODS
 from ._context import HEADERS, QUEUE_HEADER, Binding, incoming_xid, inherited_xid, use
-from ._coordinator import check_environment
 from ._errors import Error, InvalidXid, is_conflict
 from ._io import AsyncIO
 from ._once import BODY_MAX, FAILED, Once, OnceCall
@@ -278,7 +277,6 @@ class Middleware:
         once: Once | None = None,
         hold: float = HOLD_TIME,
     ) -> None:
-        check_environment()
         if once and not join:
             raise ValueError("once applies to the routes in join, so name those")
         self._app, self._once, self._hold = app, once, hold

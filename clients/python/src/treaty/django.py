@@ -36,7 +36,6 @@ from ._context import (
     request_binding,
     use,
 )
-from ._coordinator import check_environment
 from ._errors import Error, InvalidXid
 from ._escape import check_unjoined_read
 from ._hook.private import require_call
@@ -61,7 +60,6 @@ class Hook(AppConfig):
 
     def ready(self) -> None:
         """Installs the hook. Django calls it at startup."""
-        check_environment()
         _django_hook.install()
 
 

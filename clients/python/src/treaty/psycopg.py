@@ -27,7 +27,7 @@ from psycopg.rows import Row
 
 from . import _barrier
 from ._context import WRITE, Binding, current_binding, log, use
-from ._coordinator import check_environment, in_test_mode
+from ._coordinator import in_test_mode
 from ._direct.session import Session, Stream, target_of
 from ._errors import Error
 from ._io import AsyncIO, run
@@ -124,7 +124,6 @@ class _Hook(psycopg.BaseConnection[Any]):
 
     @cached_property
     def _treaty(self) -> Session:
-        check_environment()
         # Without a reference cycle, psycopg closes a connection as soon as it is dropped.
         weak: Any = proxy(self)
         link = PsycopgLink(weak, partial(type(self)._send, weak))

@@ -13,7 +13,7 @@ from . import _barrier, _raw, _session
 from ._sessions import attempt
 from ._calls.deadline import sever_connection
 from ._context import WRITE, current_binding, current_xid
-from ._coordinator import check_environment, in_test_mode
+from ._coordinator import in_test_mode
 from ._direct.links import query_of
 from ._direct.session import gated_by
 from ._direct.session import iterate
@@ -48,7 +48,6 @@ def install[AnyEngine: Engine | AsyncEngine](engine: AnyEngine) -> AnyEngine:
 
     The engine must connect to a database that has capture, or to treaty-proxy. Returns the engine.
     """
-    check_environment()
     target: Any = getattr(engine, "sync_engine", engine)
     require("SQLAlchemy", DefaultExecutionContext, "_is_server_side")
     _session.install()

@@ -28,7 +28,6 @@ from ._calls.execution import end_execution, start_execution
 from ._calls.frameworks import EXECUTION, note_handled_exception, watch_flask
 from ._calls.wire import SAFE_METHODS
 from ._context import Binding, current_binding, incoming_xid, use
-from ._coordinator import check_environment
 from ._errors import Error, InvalidXid
 from ._io import BlockingIO, run
 from ._once import BODY_MAX, FAILED, Once, OnceCall
@@ -217,7 +216,6 @@ class Middleware:
         once: Once | None = None,
         hold: float = HOLD_TIME,
     ) -> None:
-        check_environment()
         if once and not join:
             raise ValueError("once applies to the routes in join, so name those")
         self._app, self._once, self._hold = app, once, hold

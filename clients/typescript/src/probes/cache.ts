@@ -21,11 +21,11 @@ export interface CompiledProbe {
 	byKey: boolean;
 }
 
-/** That result's JSON. The functions of 0.9.0 write no gate. */
+/** That result's JSON. It has only one of the two gates. */
 type Compiled = Pick<CompiledProbe, 'types' | 'plain'> & {
 	gate?: string | null;
 	read_gate?: string | null;
-	by_key?: boolean;
+	by_key: boolean;
 };
 
 /** The state of one text with its declared types. */
@@ -63,7 +63,7 @@ export class ProbeEntry {
 			plain,
 			gate: gate ?? read_gate ?? undefined,
 			reads: plain || !!read_gate,
-			byKey: by_key === true,
+			byKey: by_key,
 		});
 	}
 

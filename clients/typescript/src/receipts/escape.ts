@@ -14,12 +14,6 @@ export function noteRefusal(place: Unjoined | undefined, refusal: Error): Error 
 	return refusal;
 }
 
-/** Returns what must replace the response, whatever its status, if the request has had work refused. */
-export function refusalOf(place: Unjoined): Error | undefined {
-	if (!place.refused) return undefined;
-	return place.refusal ?? refuse('its work', `${place.request.route} does not join its caller's transaction`);
-}
-
 /** Returns the refusal of a write or a block on a route that does not join, or beside a barrier's transaction. */
 export function placeRefusal(place: Place, work: string): Error {
 	if (place.kind === 'barrier') {

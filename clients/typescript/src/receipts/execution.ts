@@ -2,7 +2,6 @@
 import { Coordinator } from '../branch.js';
 import { TreatyError, UnavailableError } from '../errors.js';
 import type { Scope } from '../scope.js';
-import { COMPAT_FOR_COPIES } from '../settings.js';
 import type { Transport } from '../transport.js';
 import { CALL_HEADER, READ_ONLY_HEADER, RECEIPT_HEADER, REFUSED_HEADER, THROWN_HEADER } from './wire.js';
 import { changesMethod, mayWrite, newKey, parseReceipt, parseToken, RESOURCE_MAX_CHARS } from './wire.js';
@@ -49,7 +48,7 @@ export class AskedRequest {
 	}
 }
 
-/** Records that an error handler responds. The request may belong to a copy of 0.9.0, so this is no method. */
+/** Records that an error handler responds. The request may belong to another copy of the package, which has no such method. */
 export function noteThrown(request: AskedRequest): void {
 	request.thrown ||= !request.failed && request.reached();
 	request.failed = true;
@@ -66,11 +65,10 @@ export class Unjoined {
 	stage: 'may join' | 'cannot join' | 'responded' = 'may join';
 	/** It has read a table for a caller that is in a transaction. */
 	hasRead = false;
-	/** It or a callee has refused such a read, or a write. A copy of 0.9.0 sets only this. */
+	/** It or a callee has refused such a read, or a write. Other copies of the package read and set both this and `refusal`. */
 	refused = false;
 	/** The reason, which a 500 reports in place of the handler's response. */
 	refusal: Error | undefined;
-	readonly compat = COMPAT_FOR_COPIES;
 
 	constructor(readonly request: AskedRequest) {}
 

@@ -7,11 +7,9 @@ import { warn } from '../errors.js';
 import { conclude, HOLD_MS } from '../hold.js';
 import { readXid } from '../propagation.js';
 import { ServiceCall } from '../receipts/call.js';
-import { refusalOf } from '../receipts/escape.js';
 import { AskedRequest, Unjoined } from '../receipts/execution.js';
 import { CALL_HEADER, listNoReceipts, READ_ONLY_HEADER, RESULT_HEADERS } from '../receipts/wire.js';
 import { Scope } from '../scope.js';
-import { checkSettings } from '../settings.js';
 
 // An older server would ignore its option `interceptors`.
 if (!Reflect.get(grpc, 'ServerInterceptingCall')) throw new Error('treaty/grpc needs @grpc/grpc-js 1.10 or later');
@@ -115,7 +113,6 @@ class OutgoingCall extends grpc.InterceptingCall {
  * A block waits for each call's status, and rolls back unless each of its streams has ended with OK.
  */
 export function clientInterceptor(): grpc.Interceptor {
-	checkSettings();
 	listNoReceipts();
 	return (options, nextCall) => {
 		const { path } = options.method_definition;
@@ -169,7 +166,7 @@ class IncomingCall extends grpc.ServerInterceptingCall {
 		if (!scope) return super.sendStatus(status);
 		if (scope.kind === 'unjoined') {
 			scope.stage = 'responded';
-			const refusal = refusalOf(scope);
+			const { refusal } = scope;
 			if (refusal) {
 				warn(refusal);
 				status = { code: grpc.status.INTERNAL, details: refusal.message };
@@ -223,7 +220,6 @@ export interface ServerInterceptorOptions {
  * lock conflict is marked for the caller's `retry()`. List it last.
  */
 export function serverInterceptor(options: ServerInterceptorOptions): grpc.ServerInterceptor {
-	checkSettings(options);
 	const { join, mayJoin = [], holdMs = HOLD_MS } = options;
 	for (const name of [...join, ...mayJoin]) {
 		if (!/^\/[^/*]+\/[^/*]*$/.test(name))

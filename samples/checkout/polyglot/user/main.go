@@ -65,15 +65,15 @@ func deduct(ctx context.Context, db *sql.DB, d deduction) (object, error) {
 }
 
 func statusOf(err error) int {
-	var refused refusal
-	var failed *mysql.MySQLError
+	refused, isRefusal := errors.AsType[refusal](err)
+	failed, isMySQL := errors.AsType[*mysql.MySQLError](err)
 	switch {
-	case errors.As(err, &refused):
+	case isRefusal:
 		return refused.status
 	case errors.Is(err, sql.ErrNoRows):
 		return http.StatusNotFound
 	case errors.Is(err, treaty.ErrRolledBack),
-		errors.As(err, &failed) && (string(failed.SQLState[:]) == "40001" || string(failed.SQLState[:]) == "25000"):
+		isMySQL && (string(failed.SQLState[:]) == "40001" || string(failed.SQLState[:]) == "25000"):
 		return http.StatusConflict // a lock conflict, or the checkout is already decided
 	}
 	return http.StatusInternalServerError

@@ -62,7 +62,7 @@ async function runRequests(prisma, write) {
 const awaiting = (before) => ({ query: { $allOperations: async ({ args, query }) => (await before(), query(args)) } });
 const clients = {
 	"the guide's client": clientOfTheGuide,
-	"0.9.0's extension": () => clientOfTheGuide().$extends(awaiting(() => new Promise(setImmediate))),
+	'a client with an extension that awaits': () => clientOfTheGuide().$extends(awaiting(() => new Promise(setImmediate))),
 };
 for (const [kind, client] of Object.entries(clients))
 	for (const [name, write] of Object.entries(forms))

@@ -9,8 +9,13 @@ from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterator,
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from enum import Enum, auto
-from importlib import import_module
 from typing import Any, NamedTuple
+
+# An application has only the drivers that it uses.
+lazy import asyncpg
+lazy import psycopg
+lazy import psycopg2.errors
+lazy import psycopg2.extensions
 
 from .._errors import sqlstate
 from .._io import AsyncIO, BlockingIO
@@ -141,10 +146,10 @@ class Link(ABC):
         """
 
     @abstractmethod
-    async def before_read(self, query: Query, values: Any, hides: bool = False) -> bool:
+    async def before_read(self, query: Query, values: Any) -> bool:
         """Passes the statement's plan to capture's function of that name. The application's cursor stays as it is.
 
-        If it `hides`, a text with literals and parameters is explained by the result of plan_query().
+        A text with literals and parameters is explained by the result of plan_query().
         """
 
     @abstractmethod
@@ -212,10 +217,10 @@ class PsycopgLink(Link):
 
     def __init__(self, connection: Any, wait: Callable[[Any], Coroutine[Any, Any, Any]]) -> None:
         require("psycopg", connection, "_pipeline", "_check_connection_ok", "_get_tx_start_command")
-        require("psycopg", import_module("psycopg").Pipeline, "_sync_gen")
+        require("psycopg", psycopg.Pipeline, "_sync_gen")
         self._connection, self._pgconn, self._wait = connection, connection.pgconn, wait
         self.has_own_hook = hasattr(type(connection), "_treaty")  # that hook's own link gets a weak proxy
-        self._execute = import_module("psycopg.generators").execute
+        self._execute = psycopg.generators.execute
 
     def status(self) -> Status:
         return _STATUSES[int(self._pgconn.transaction_status)]
@@ -237,8 +242,7 @@ class PsycopgLink(Link):
         return (self._pgconn.parameter_status(name.encode()) or b"").decode() or None
 
     def error(self, state: str, message: str) -> Exception:
-        error: Exception = import_module("psycopg.errors").lookup(state)(message)
-        return error
+        return psycopg.errors.lookup(state)(message)
 
     def kill(self) -> None:
         self._pgconn.finish()
@@ -256,7 +260,7 @@ class PsycopgLink(Link):
         if in_pipeline and not self._connection.closed:
             pgconn.enter_pipeline_mode()
         if result.status not in (1, 2):  # PGRES_COMMAND_OK, PGRES_TUPLES_OK
-            raise import_module("psycopg.errors").error_from_result(result, encoding=self._connection.info.encoding)
+            raise psycopg.errors.error_from_result(result, encoding=self._connection.info.encoding)
         return result.get_value(0, 0) if result.ntuples else None
 
     async def command(self, sql: str) -> None:
@@ -270,15 +274,15 @@ class PsycopgLink(Link):
             sql = f"{'BEGIN' if wraps else self._connection._get_tx_start_command().decode()}; {sql}"
         return await self._wait(self._query(sql)) is not None
 
-    async def before_read(self, query: Query, values: Any, hides: bool = False) -> bool:
+    async def before_read(self, query: Query, values: Any) -> bool:
         cursor = getattr(query.cursor, "_cursor", query.cursor)  # inside SQLAlchemy's adapter for asyncio
         send = self._pgconn.send_query_params
         require("psycopg", cursor, "_query_cls")  # it knows the cursor's placeholders, and on which side it binds
-        bound = cursor._query_cls(import_module("psycopg.adapt").Transformer(cursor))
+        bound = cursor._query_cls(psycopg.adapt.Transformer(cursor))
         bound.convert(query.text, values)
         params = (bound.params, bound.types, bound.formats) if bound.types else (None,)  # or they are in the text
         plan = None
-        if hides and bound.types and LITERAL.search(bound.query.decode("latin-1")):
+        if bound.types and LITERAL.search(bound.query.decode("latin-1")):
             declared = array_text(map(str, bound.types)).encode()
             ask = b"SELECT treaty_at.plan_query($1, $2)"
             if sql := await self._wait(self._exchange(send, ask, [bound.query, declared])):
@@ -287,7 +291,7 @@ class PsycopgLink(Link):
         return bool(await self._wait(self._exchange(send, b"SELECT treaty_at.before_read($1)", [plan])) == b"t")
 
     def inline(self, query: Query, values: Any) -> str | None:
-        psycopg, cursor = import_module("psycopg"), getattr(query.cursor, "_cursor", query.cursor)
+        cursor = getattr(query.cursor, "_cursor", query.cursor)
         if values is not None and cursor._query_cls is not psycopg.ClientCursor._query_cls:
             return None
         bound = cursor._query_cls(psycopg.adapt.Transformer(cursor))
@@ -295,7 +299,7 @@ class PsycopgLink(Link):
         return str(bound.query, self._connection.info.encoding)
 
     def bind(self, query: Query, values: Any) -> Bound:
-        psycopg, cursor = import_module("psycopg"), getattr(query.cursor, "_cursor", query.cursor)
+        cursor = getattr(query.cursor, "_cursor", query.cursor)
         sql, transformer = _sql_of(query, cursor), psycopg.adapt.Transformer(cursor)
         if cursor._query_cls is psycopg.ClientCursor._query_cls:
             return bind_literals(sql, values, transformer.as_literal)
@@ -338,7 +342,6 @@ class PsycopgLink(Link):
 class Psycopg2Link(Link):
     def __init__(self, connection: Any) -> None:
         self._connection = connection
-        self._extensions = import_module("psycopg2.extensions")
 
     def status(self) -> Status:
         return Status.GONE if self._connection.closed else _STATUSES[int(self._connection.info.transaction_status)]
@@ -348,7 +351,7 @@ class Psycopg2Link(Link):
         return self._connection.autocommit or self.driver_has_begun()
 
     def driver_has_begun(self) -> bool:
-        return bool(self._connection.status != self._extensions.STATUS_READY)
+        return bool(self._connection.status != psycopg2.extensions.STATUS_READY)
 
     def address(self) -> object:
         info = self._connection.info
@@ -361,7 +364,7 @@ class Psycopg2Link(Link):
         return str(self._connection.info.parameter_status(name) or "") or None
 
     def error(self, state: str, message: str) -> Exception:
-        error: Exception = import_module("psycopg2.errors").lookup(state)(message)
+        error: Exception = psycopg2.errors.lookup(state)(message)
         error.__setstate__({"pgcode": state, "pgerror": message})  # the attributes are read-only
         return error
 
@@ -369,7 +372,7 @@ class Psycopg2Link(Link):
         self._connection.close()
 
     def _query(self, sql: str, *values: Any) -> str | None:
-        with closing(self._connection.cursor(cursor_factory=self._extensions.cursor)) as cursor:
+        with closing(self._connection.cursor(cursor_factory=psycopg2.extensions.cursor)) as cursor:
             cursor.execute(sql, values or None)
             value: str | None = cursor.fetchone()[0] if cursor.description and cursor.rowcount else None
             return value
@@ -383,8 +386,8 @@ class Psycopg2Link(Link):
     async def begin(self, sql: str, wraps: bool) -> bool:
         return self._query("BEGIN; " + sql if wraps else sql) is not None
 
-    async def before_read(self, query: Query, values: Any, hides: bool = False) -> bool:
-        extensions = self._extensions
+    async def before_read(self, query: Query, values: Any) -> bool:
+        extensions = psycopg2.extensions
         with closing(self._connection.cursor(cursor_factory=extensions.cursor)) as cursor:
             extensions.register_type(extensions.new_type((_JSON_OID,), "PLAN", lambda text, _: text), cursor)
             cursor.execute(_EXPLAIN.encode() + cursor.mogrify(query.text, values))
@@ -392,19 +395,19 @@ class Psycopg2Link(Link):
             return bool(cursor.rowcount)
 
     def inline(self, query: Query, values: Any) -> str | None:
-        with closing(self._connection.cursor(cursor_factory=self._extensions.cursor)) as cursor:
+        with closing(self._connection.cursor(cursor_factory=psycopg2.extensions.cursor)) as cursor:
             text: bytes = cursor.mogrify(query.text, values)
-        return text.decode(self._extensions.encodings[self._connection.encoding])
+        return text.decode(psycopg2.extensions.encodings[self._connection.encoding])
 
     def bind(self, query: Query, values: Any) -> Bound:
-        with closing(self._connection.cursor(cursor_factory=self._extensions.cursor)) as cursor:
+        with closing(self._connection.cursor(cursor_factory=psycopg2.extensions.cursor)) as cursor:
             # With empty values, psycopg2 leaves %% as it is.
             return bind_literals(_sql_of(query, cursor), values or None, lambda value: cursor.mogrify("%s", (value,)))
 
     async def call(
         self, function: str, text: str, array: str, element_type: str, types: Sequence[int] = ()
     ) -> str | None:
-        quoted = self._extensions.QuotedString  # the application may have its own adapter for str
+        quoted = psycopg2.extensions.QuotedString  # the application may have its own adapter for str
         return self._query(_call_sql(function, "%s, %s", types), quoted(text), quoted(array))
 
     async def rollback(self) -> None:
@@ -462,7 +465,7 @@ class AsyncpgLink(Link):
 
     def error(self, state: str, message: str) -> Exception:
         try:
-            self._adapter._handle_exception(import_module("asyncpg").PostgresError.new({"C": state, "M": message}))
+            self._adapter._handle_exception(asyncpg.PostgresError.new({"C": state, "M": message}))
         except Exception as error:
             return error
         raise AssertionError("the adapter has swallowed an error")
@@ -501,11 +504,11 @@ class AsyncpgLink(Link):
             self._run(lambda _: self._adapter._start_transaction())
         return bool(self._run(lambda raw: raw.execute("BEGIN; " + sql if wraps else sql)) == "SELECT 1")
 
-    async def before_read(self, query: Query, values: Any, hides: bool = False) -> bool:
+    async def before_read(self, query: Query, values: Any) -> bool:
         """Through the adapter's cursor, which names its prepared statements as the engine's pooler needs."""
         with closing(self._adapter.cursor()) as cursor:
             plan = None
-            if hides and LITERAL.search(query.text):
+            if LITERAL.search(query.text):
                 cursor.execute("SELECT treaty_at.plan_query($1)", (query.text,))
                 if sql := cursor.fetchone()[0]:
                     cursor.execute(sql, values)

@@ -75,7 +75,7 @@ async def before_statement(link: Link, query: Query, values: Any) -> bool:
             types = json.loads(await link.call("parameter_types", bound.text, "{}", "oid") or "[]")
         if texts := _texts_of(bound, types):
             is_due = await link.call("before_statement", bound.text, texts, "text", types)
-    return await link.before_read(query, values, hides=True) if is_due is None else is_due == "true"
+    return await link.before_read(query, values) if is_due is None else is_due == "true"
 
 
 _Surround = Callable[[], AbstractAsyncContextManager[None]]

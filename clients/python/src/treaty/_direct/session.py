@@ -59,8 +59,7 @@ _ESCAPES = (
     "refused: in a global transaction, a text with several statements must not control the local"
     " transaction, and PREPARE TRANSACTION is not supported; send each statement by itself"
 )
-VERSION_MIN = 5  # of capture's functions
-REREAD_VERSION = 6  # the first with before_statement(), after_read_or_repeat(), after_error() and enter_outside()
+VERSION_MIN = 6  # of capture's functions
 REREADS_MAX = 10
 _CREATES = re.compile(r"\b(?:DECLARE|INTO)\b", re.IGNORECASE)  # a plan does not show these effects
 _CHECKS = re.compile(r"\bCONSTRAINTS\b", re.IGNORECASE)  # SET CONSTRAINTS can fail on a row, as a query can
@@ -80,7 +79,6 @@ class Target:
     """What this process has learnt about one address."""
 
     is_direct: bool | None = None
-    version: int = 0  # of capture's functions, when a connection last asked
     is_strict: bool = False
     strict_until: float = 0.0  # new connections may reuse is_strict until then
     probes: bool = False
@@ -194,10 +192,8 @@ class Session:
             await link.command("RELEASE treaty_probe")
         if is_direct and not await link.ask_aside(link.test(_HAS_CAPTURE)):
             raise link.error("42704", f"{NEITHER} (the server rejects SET treaty_xid_once)")
-        if is_direct:
-            self._target.version = int(await link.ask_aside(link.value("treaty_at.version()::pg_catalog.text")) or 0)
-            if self._target.version < VERSION_MIN:
-                raise link.error("0A000", _OUTDATED)
+        if is_direct and await link.ask_aside(link.test(f"treaty_at.version() < {VERSION_MIN}")):
+            raise link.error("0A000", _OUTDATED)
         self.is_direct = self._target.is_direct = is_direct
         return is_direct
 
@@ -284,7 +280,7 @@ class Session:
         text = classify(sql, "\\" in sql and link.setting("standard_conforming_strings") == "off")
         if not binding.xid and await self._waits_outside(binding, sql, text):
             return text._replace(guard=Guard.ALL)
-        if not binding.xid and needs_extension(text) and self._target.version >= REREAD_VERSION:
+        if not binding.xid and needs_extension(text):
             await self._require_hook()
         if not is_involved:
             if not await self._needs_mark(binding, text):
@@ -306,7 +302,7 @@ class Session:
     async def _waits_outside(self, binding: Binding, sql: str, text: Text) -> bool:
         link, routines = self.link, self._target.routines
         waits = bool(text.fetches and self._local and self._local.cursor_lock) or must_wait(binding, text)
-        if waits is False or self._target.version < REREAD_VERSION:
+        if waits is False:
             return False
         if waits is None and routines.is_due():
             await link.flush()
@@ -423,8 +419,7 @@ class Session:
     def _can_reread(self, sql: str, text: Text, query: Query | None) -> bool:
         """True for a single plain read in an explicit local transaction."""
         return (
-            self._target.version >= REREAD_VERSION
-            and text.scans is Scans.PLAN
+            text.scans is Scans.PLAN
             and not (text.writes or text.lock or self._needs_wrapper(text))
             and bool(query and isinstance(query.rows, Sequence) and len(query.rows) == 1)
             and not _CREATES.search(sql)
@@ -449,10 +444,6 @@ class Session:
             binding.conflict_row = row_token(verdict.get("row")) or binding.conflict_row
             raise self.link.error("40001" if reason == "deadlock" else "25000", verdict["message"]) from error
 
-    @property
-    def _errors_wait(self) -> bool:
-        return bool(self._probes) and self._target.version >= REREAD_VERSION
-
     @asynccontextmanager
     async def _awaiting_causes(
         self, sql: str = "", text: Text | None = None, query: Query | None = None
@@ -471,7 +462,7 @@ class Session:
         """Raises unless the error stands. The local transaction is then aborted as before."""
         local, link, rewind = self._local, self.link, self.savepoints.rewind_sql()
         await link.note_failure(error)
-        if not (self._errors_wait and rewind and link.status() is Status.FAILED and (fields := fields_of(error))):
+        if not (self._probes and rewind and link.status() is Status.FAILED and (fields := fields_of(error))):
             return
         if local and local.xid and local.binding:
             join = self._join_sql(local.xid, local.binding)
@@ -593,7 +584,7 @@ class Session:
                     await link.name_locker(binding.xid)
             is_hooked = joins and await self._enter(binding, text, wraps)
             is_guarded = joins and _waits(binding, text)
-            if is_guarded and self._errors_wait and (command := self.savepoints.prepare(kind, sql)):
+            if is_guarded and self._probes and (command := self.savepoints.prepare(kind, sql)):
                 try:
                     await link.command(command)
                 except BaseException:
@@ -721,7 +712,7 @@ class Session:
     ) -> bool:
         """True if after_read() must follow the statement."""
         if query and text.scans is Scans.PLAN and isinstance(query.rows, Sequence) and len(query.rows) <= PLANS_MAX:
-            probe = partial(self._probe, sql, text, discard) if compiles else self._explain
+            probe = partial(self._probe, sql, text, discard) if compiles else partial(before_statement, self.link)
             return any([await probe(query, values) for values in query.rows])
         # Capture finds the routines in a text without a plan.
         is_due = await self.link.test(f"treaty_at.before_read({_json_literal([{'Call': sql.replace('\0', ' ')}])})")
@@ -731,11 +722,6 @@ class Session:
         surrounds = partial(self._awaiting_causes, sql, text, query), partial(self._withholding, discard)
         if self._probes and await is_clear(self.link, self._target, query, values, *surrounds):
             return not (query.pipelined and query.pipelined.is_clear or query.gated and query.gated.result)
-        return await self._explain(query, values)
-
-    async def _explain(self, query: Query, values: Any) -> bool:
-        if self._target.version < REREAD_VERSION:
-            return await self.link.before_read(query, values)
         return await before_statement(self.link, query, values)
 
     @asynccontextmanager
@@ -874,7 +860,7 @@ class Session:
     async def _after_failed_commit(self, error: Exception, sent: float) -> None:
         """Raises unless the error of a COMMIT without an xid stands."""
         link, binding = self.link, current_binding()
-        if binding.xid or self._target.version < REREAD_VERSION or not (fields := fields_of(error)):
+        if binding.xid or not (fields := fields_of(error)):
             return
         await link.note_failure(error)
         fields["age_ms"] = (time.monotonic() - sent) * 1000

@@ -133,9 +133,8 @@ def _before_start(task: Any, own_handler: Any, /, *args: Any, **kwargs: Any) -> 
     if xid := (request.headers or {}).get(HEADER):
         may_run = _may_run(task.name, xid)
         if may_run is None:
-            request.headers[_ASK_AT] = ask_at = time.time() + POLL_INTERVAL
-            # A worker of 0.9.0 knows only the ETA.
-            if _requeue(task, _future_eta(task) or datetime.fromtimestamp(ask_at, UTC)):
+            request.headers[_ASK_AT] = time.time() + POLL_INTERVAL
+            if _requeue(task, _future_eta(task)):
                 raise Ignore
         while may_run is None:  # the message is acknowledged, so a Reject would lose it
             time.sleep(POLL_INTERVAL)

@@ -7,8 +7,9 @@ refused, and the other branches would stay committed without it.
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from importlib import import_module
 from typing import Any
+
+lazy import psycopg.sql
 
 from .._context import Binding, current_binding
 from .private import require_call
@@ -76,7 +77,7 @@ def text_of(query: Any, context: Any) -> str:
     if isinstance(query, bytes):
         return query.decode("latin-1")
     if hasattr(query, "interpolations"):
-        return str(import_module("psycopg.sql").as_string(query, context))
+        return psycopg.sql.as_string(query, context)
     return str(query.as_string(context) if hasattr(query, "as_string") else query)
 
 

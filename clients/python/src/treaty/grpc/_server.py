@@ -15,7 +15,6 @@ import grpc.aio
 from .._callee import HOLD_TIME, marked
 from .._calls.execution import end_execution, start_execution
 from .._context import Binding, current_binding, incoming_xid, inherited_xid, log, request_binding, use
-from .._coordinator import check_environment
 from .._errors import InvalidXid
 from .._io import AsyncIO, BlockingContext, BlockingIO
 from ._shared import KINDS, QUEUE_KEY, XID_KEYS, iterate_in
@@ -171,7 +170,6 @@ class _Incoming:
 
 class _Methods:
     def __init__(self, *, join: Sequence[str], may_join: Sequence[str] = (), hold: float = HOLD_TIME) -> None:
-        check_environment()
         self._join, self._may_join = ({names} if isinstance(names, str) else set(names) for names in (join, may_join))
         for name in self._join | self._may_join:
             if not re.fullmatch(r"/[^/*]+/[^/*]*", name):

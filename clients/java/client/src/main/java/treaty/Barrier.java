@@ -19,7 +19,6 @@ import treaty.internal.Coordinator;
 import treaty.internal.Http;
 import treaty.internal.Json;
 import treaty.internal.Scope;
-import treaty.internal.Variables;
 
 /**
  * Makes a participant's operations idempotent, with a table in the database that they write to. It also records
@@ -46,7 +45,6 @@ public final class Barrier {
 
     /** Uses the table {@code name} or {@code schema.name}. */
     public Barrier(LocalTransactions transactions, JsonMapper json, String table) {
-        Variables.checkCompat();
         if (!table.matches("([A-Za-z_]\\w{0,62}\\.)?[A-Za-z_]\\w{0,62}")) {
             throw new IllegalArgumentException("the barrier table " + table + " is not name or schema.name");
         }

@@ -16,7 +16,6 @@ import javax.sql.DataSource;
 import treaty.internal.Backoff;
 import treaty.internal.Json;
 import treaty.internal.TestMode;
-import treaty.internal.Variables;
 
 /**
  * Applies each HTTP call once per global transaction, however often the caller retries it. It records the calls in the
@@ -48,7 +47,6 @@ public final class Once {
 
     /** Uses a hooked DataSource. */
     public Once(DataSource hooked) {
-        Variables.checkCompat();
         transactions = LocalTransactions.of(hooked);
     }
 

@@ -447,7 +447,6 @@ public final class Treaty implements AutoCloseable {
 
         /** Returns the client, which does not connect yet. */
         public Treaty build() {
-            Variables.checkCompat();
             boolean given = token != null || tokenFile != null;
             var options = new Coordinator.Options(application, outside, new NoReceipts(noReceipts != null ? noReceipts
                     : List.of(Objects.toString(Variables.get("TREATY_NO_RECEIPTS"), "").split(","))), declines);

@@ -15,7 +15,6 @@ import treaty.internal.Context;
 import treaty.internal.Http;
 import treaty.internal.OutgoingCall;
 import treaty.internal.Scope;
-import treaty.internal.Variables;
 
 /**
  * Sends the calling thread's xid. Install it only on channels to your own services.
@@ -28,9 +27,7 @@ public final class TreatyClientInterceptor implements ClientInterceptor {
     private static final Pattern INFRASTRUCTURE = Pattern.compile("grpc\\.(health|reflection|channelz)\\.");
 
     /** Creates an interceptor, which any number of channels can share. */
-    public TreatyClientInterceptor() {
-        Variables.checkCompat();
-    }
+    public TreatyClientInterceptor() { }
 
     @Override
     public <Q, R> ClientCall<Q, R> interceptCall(MethodDescriptor<Q, R> method, CallOptions options, Channel next) {

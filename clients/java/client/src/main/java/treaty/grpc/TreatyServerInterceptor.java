@@ -22,7 +22,6 @@ import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.IncomingCall;
 import treaty.internal.Scope;
-import treaty.internal.Variables;
 
 /**
  * Runs the listed methods in their caller's global transaction, and all others outside. A name is
@@ -47,7 +46,6 @@ public final class TreatyServerInterceptor implements ServerInterceptor {
     private final Set<String> warned = ConcurrentHashMap.newKeySet();
 
     private TreatyServerInterceptor(List<String> required, List<String> optional, Duration holdTime) {
-        Variables.checkCompat();
         this.required = required;
         this.optional = optional;
         this.holdTime = holdTime;

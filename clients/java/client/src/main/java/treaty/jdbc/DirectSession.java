@@ -29,9 +29,7 @@ import treaty.jdbc.SqlText.Lock;
  * with enter_outside() in place of the join, and without a seal.
  */
 final class DirectSession extends Session {
-    private static final int CAPTURE_VERSION_MIN = 5;
-    /** The first version with explain(), after_read_or_repeat(), after_error() and enter_outside(). */
-    private static final int REREAD_VERSION = 6;
+    private static final int CAPTURE_VERSION_MIN = 6;
     private static final int REREADS_MAX = 10;
     private static final Duration REPEAT_TIME = Duration.ofSeconds(10);
     /** In the seal's result for a branch that has changed nothing. */
@@ -93,20 +91,17 @@ final class DirectSession extends Session {
         this.url = url;
     }
 
-    /** Returns the version of capture's functions in the session's database. Throws unless this class works with it. */
-    static int requireCapture(Session session, SQLException notAProxy) throws SQLException {
-        if (session.query("SELECT pg_catalog.to_regprocedure('treaty_at.seal(text)')") == null) {
+    /** Throws unless the session's database has a capture that this class works with. */
+    static void requireCapture(Session session, SQLException notAProxy) throws SQLException {
+        if (session.query("SELECT pg_catalog.to_regprocedure('treaty_at.version()')") == null) {
             throw noCapture(notAProxy);
         }
-        // Version 1 has no version().
-        int version = session.query("SELECT pg_catalog.to_regprocedure('treaty_at.version()')") == null ? 1
-                : Integer.parseInt(session.query("SELECT treaty_at.version()"));
+        int version = Integer.parseInt(session.query("SELECT treaty_at.version()"));
         if (version < CAPTURE_VERSION_MIN) {
             throw new SQLException("refused: capture's functions in the database " + session.connection.getCatalog()
                     + " have version " + version + ", and this package needs " + CAPTURE_VERSION_MIN + " or later;"
                     + " run \"treaty at install DSN\"", "0A000");
         }
-        return version;
     }
 
     private static SQLException noCapture(SQLException cause) {
@@ -186,12 +181,11 @@ final class DirectSession extends Session {
             return Guard.NONE;
         }
         return text.isSingleChange() && repeatable && !(enteredOutside && hooked)
-                && new ReadProbe(connection, postgres, url, hook.compiledProbes(), true, call).isByKey() ? Guard.BY_KEY : Guard.FULL;
+                && new ReadProbe(connection, postgres, url, hook.compiledProbes(), call).isByKey() ? Guard.BY_KEY : Guard.FULL;
     }
 
     private boolean canGuardOutside() {
-        return !hasJoined() && !postgres.isAborted() && !OwnSql.isRunning()
-                && hook.direct().getOrDefault(url, 0) >= REREAD_VERSION;
+        return !hasJoined() && !postgres.isAborted() && !OwnSql.isRunning();
     }
 
     /** Runs Connection.releaseSavepoint(). */
@@ -303,7 +297,7 @@ final class DirectSession extends Session {
         } else if (!answer.equals("on") || text.scans() == SqlText.Scans.NONE) {
             return true;
         }
-        var probe = new ReadProbe(connection, postgres, url, hook.compiledProbes(), true, call);
+        var probe = new ReadProbe(connection, postgres, url, hook.compiledProbes(), call);
         leadingGate = text.scans() == SqlText.Scans.PLAN && probe.findGate() ? probe : null;
         return leadingGate != null;
     }
@@ -313,7 +307,7 @@ final class DirectSession extends Session {
     }
 
     private boolean errorsWait() {
-        return probes && (hasJoined() || outsideEntry != null) && hook.direct().getOrDefault(url, 0) >= REREAD_VERSION;
+        return probes && (hasJoined() || outsideEntry != null);
     }
 
     /**
@@ -394,7 +388,7 @@ final class DirectSession extends Session {
         boolean waits = lock != Lock.NONE;
         if (probes && repeatable && !waits && text.scans() == SqlText.Scans.PLAN) {
             ReadProbe gate = leadingGate != null ? leadingGate
-                    : new ReadProbe(connection, postgres, url, hook.compiledProbes(), true, call);
+                    : new ReadProbe(connection, postgres, url, hook.compiledProbes(), call);
             if (gate == leadingGate || gate.findGate()) {
                 Object result = awaitingCauses(text, call, gate::runGated);
                 if (afterCall(() -> gate.passedGate(result))) {
@@ -414,8 +408,7 @@ final class DirectSession extends Session {
         if (probed && text.nowait()) {
             return withNowait(() -> callWithProbe(text, repeatable, false, call, wait));
         } else if (probed) {
-            boolean rereads = explicit && repeatable && !waits && !text.writes() && text.scans() == SqlText.Scans.PLAN
-                    && hook.direct().getOrDefault(url, 0) >= REREAD_VERSION;
+            boolean rereads = explicit && repeatable && !waits && !text.writes() && text.scans() == SqlText.Scans.PLAN;
             return callWithProbe(text, repeatable, rereads, call, wait);
         }
         Computation<Object, SQLException> steps = () -> {
@@ -475,7 +468,7 @@ final class DirectSession extends Session {
             } else if (!autosave) {
                 join("", local.scope());
             }
-            new ReadProbe(connection, postgres, url, null, true, call).failAgain(() -> {
+            new ReadProbe(connection, postgres, url, null, call).failAgain(() -> {
                 fields.put("age_ms", (System.nanoTime() - sent) / 1e6);
                 return Json.write(fields);
             }, autosave);
@@ -512,8 +505,7 @@ final class DirectSession extends Session {
     /** The wait for locked rows precedes after_read(), which forgets the rows that have changed meanwhile. */
     private Object callWithProbe(SqlText text, boolean repeatable, boolean rereads,
             Computation<Object, SQLException> call, Computation<Object, SQLException> waitForLockedRows) throws SQLException {
-        var probe = new ReadProbe(connection, postgres, url, probes ? hook.compiledProbes() : null,
-                hook.direct().getOrDefault(url, 0) >= REREAD_VERSION, call);
+        var probe = new ReadProbe(connection, postgres, url, probes ? hook.compiledProbes() : null, call);
         ReadProbe.Next next = probe.before(text, repeatable);
         Object result = awaitingCauses(text, call);
         if (next == ReadProbe.Next.AFTER_TEXT) {

@@ -7,6 +7,7 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.SQLFeatureNotSupportedException;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
 import javax.sql.DataSource;
@@ -18,8 +19,8 @@ import treaty.internal.Scope;
 public final class Hook {
     private final Coordinator coordinator;
     private final boolean outsideByDefault;
-    /** The version of capture's functions, if supported, by JDBC URL. A routing DataSource has several. */
-    private final Map<String, Integer> direct = new ConcurrentHashMap<>();
+    /** The JDBC URLs that lead to a supported capture. A routing DataSource has several. */
+    private final Set<String> direct = ConcurrentHashMap.newKeySet();
     private final Map<String, LastJoin> lastJoins = new ConcurrentHashMap<>();
     private final ProbeCache compiledProbes = new ProbeCache();
     private final Map<String, WritingRoutines> writingRoutines = new ConcurrentHashMap<>();
@@ -107,7 +108,7 @@ public final class Hook {
         return connection;
     }
 
-    Map<String, Integer> direct() {
+    Set<String> direct() {
         return direct;
     }
 

@@ -62,8 +62,6 @@ final class ReadProbe {
     /** Null if the call has no plans. */
     private final StatementCall call;
     private final int timeout;
-    /** Capture has explain(). */
-    private final boolean hidesLiterals;
     /** The compiled probe that must follow the call. */
     private Computation<Boolean, SQLException> afterText;
     /** What findGate() has found. */
@@ -76,13 +74,12 @@ final class ReadProbe {
     /** What must follow the call. */
     enum Next { NOTHING, AFTER_READ, AFTER_TEXT }
 
-    ReadProbe(Connection connection, Postgres postgres, String url, ProbeCache cache, boolean hidesLiterals,
+    ReadProbe(Connection connection, Postgres postgres, String url, ProbeCache cache,
             Computation<Object, SQLException> code) throws SQLException {
         this.connection = connection;
         this.postgres = postgres;
         this.url = url;
         this.cache = cache;
-        this.hidesLiterals = hidesLiterals;
         call = code instanceof StatementCall own && canPlanAhead(own.queries()) ? own : null;
         timeout = call == null ? 0 : call.statement().getQueryTimeout();
     }
@@ -347,7 +344,7 @@ final class ReadProbe {
 
     /** Returns null if a parameter is unknown. */
     private String planOf(Query query) throws SQLException {
-        String plan = hidesLiterals ? explainInCapture(query) : null;
+        String plan = explainInCapture(query);
         return plan != null ? plan : explain(query);
     }
 

@@ -78,7 +78,7 @@ abstract class Session {
             throw new SQLException("Treaty does not support " + server.getDriverName() + " " + server.getDriverVersion()
                     + " (" + e + "); upgrade Treaty, or use an earlier pgJDBC", "0A000", e);
         }
-        if (hook.direct().containsKey(server.getURL())) {
+        if (hook.direct().contains(server.getURL())) {
             return new DirectSession(hook, connection, postgres, server.getURL());
         }
         var proxy = new ProxySession(hook, connection, postgres);
@@ -98,7 +98,8 @@ abstract class Session {
             }
             proxy.rollBack();
             try {
-                hook.direct().put(server.getURL(), DirectSession.requireCapture(proxy, e));
+                DirectSession.requireCapture(proxy, e);
+                hook.direct().add(server.getURL());
             } finally {
                 proxy.rollBack();
             }

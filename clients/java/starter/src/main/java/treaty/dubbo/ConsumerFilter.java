@@ -13,7 +13,6 @@ import treaty.TreatyException;
 import treaty.internal.Context;
 import treaty.internal.OutgoingCall;
 import treaty.internal.Scope;
-import treaty.internal.Variables;
 
 /**
  * Dubbo's filter {@code treaty-consumer}. It sends the thread's xid, and the transaction waits for the call.
@@ -28,9 +27,7 @@ public final class ConsumerFilter implements Filter {
             "org\\.apache\\.dubbo\\.(metadata|metrics|monitor)\\.|(io\\.)?grpc\\.(health|reflection)\\.");
 
     /** Is called by Dubbo. */
-    public ConsumerFilter() {
-        Variables.checkCompat();
-    }
+    public ConsumerFilter() { }
 
     @Override
     public Result invoke(Invoker<?> invoker, Invocation invocation) {

@@ -27,7 +27,6 @@ import treaty.internal.Coordinator;
 import treaty.internal.IncomingCall;
 import treaty.internal.OutsideWrites;
 import treaty.internal.Scope;
-import treaty.internal.Variables;
 import treaty.spring.JoinsTransaction;
 import treaty.spring.internal.Synchronizations;
 
@@ -42,9 +41,7 @@ public final class ProviderFilter implements Filter {
     private final Set<String> warned = ConcurrentHashMap.newKeySet();
 
     /** Is called by Dubbo. */
-    public ProviderFilter() {
-        Variables.checkCompat();
-    }
+    public ProviderFilter() { }
 
     @Override
     public Result invoke(Invoker<?> invoker, Invocation invocation) {

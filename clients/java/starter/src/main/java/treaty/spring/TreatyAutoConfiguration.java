@@ -44,7 +44,6 @@ import treaty.spring.internal.DefaultClient;
 import treaty.spring.internal.DisconnectResolver;
 import treaty.spring.internal.HealthRegistrar;
 import treaty.spring.internal.ListenerAdvisor;
-import treaty.spring.internal.RemovedProperties;
 import treaty.spring.internal.ScheduledJobs;
 import treaty.spring.internal.Synchronizations;
 import treaty.spring.internal.ThreadSetup;
@@ -64,8 +63,8 @@ public class TreatyAutoConfiguration {
     @ConditionalOnMissingBean
     Treaty treaty(TreatyProperties properties, Environment environment, ListableBeanFactory beans) {
         List<String> urls = properties.coordinatorUrl();
-        if (urls == null || urls.isEmpty()) { // only the variable TREATY_SERVER can have set this name
-            urls = Binder.get(environment).bind("treaty.server", Bindable.listOf(String.class)).orElse(List.of());
+        if (urls == null || urls.isEmpty()) {
+            urls = List.of(environment.getProperty("TREATY_SERVER", String[].class, new String[0]));
         }
         return Treaty.builder().coordinatorUrl(String.join(",", urls))
                 .token(properties.token() == null || properties.token().isEmpty() ? null : properties.token())
@@ -126,11 +125,6 @@ public class TreatyAutoConfiguration {
     @Bean
     static AdvicePostProcessor treatyAdviceOrder(ListableBeanFactory beans, Environment environment) {
         return new AdvicePostProcessor(beans, environment);
-    }
-
-    @Bean
-    static RemovedProperties treatyRemovedProperties(Environment environment) {
-        return new RemovedProperties(environment);
     }
 
     @Bean

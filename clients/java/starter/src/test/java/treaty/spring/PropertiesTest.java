@@ -1,8 +1,6 @@
 package treaty.spring;
 
-import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
-import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static org.springframework.core.env.StandardEnvironment.SYSTEM_ENVIRONMENT_PROPERTY_SOURCE_NAME;
 
@@ -20,7 +18,7 @@ import org.springframework.core.env.StandardEnvironment;
 import org.springframework.core.env.SystemEnvironmentPropertySource;
 import treaty.Treaty;
 
-/** The address and the removed properties, beside the variables that relaxed binding maps onto their names. */
+/** The coordinator's address, from the property or from either variable. */
 final class PropertiesTest {
     @ImportAutoConfiguration(TreatyAutoConfiguration.class)
     static class Application { }
@@ -32,10 +30,6 @@ final class PropertiesTest {
                 new SystemEnvironmentPropertySource(SYSTEM_ENVIRONMENT_PROPERTY_SOURCE_NAME, variables));
         return new SpringApplicationBuilder(Application.class).web(WebApplicationType.NONE).lazyInitialization(true)
                 .environment(environment).properties(properties).run();
-    }
-
-    private static String refusal(Map<String, Object> variables, String... properties) {
-        return assertThrows(IllegalStateException.class, () -> start(variables, properties).close()).getMessage();
     }
 
     private static boolean isReady(Map<String, Object> variables, String... properties) {
@@ -55,31 +49,13 @@ final class PropertiesTest {
     }
 
     @Test
-    void aLeftoverPropertyIsRefusedEvenIfItsVariableHidesIt() {
-        for (var variables : List.<Map<String, Object>>of(Map.of(), Map.of("TREATY_SERVER", "http://a", "TREATY_COMPAT", "0.9"))) {
-            for (String property : List.of("treaty.server=http://b", "treaty.server[0]=http://b")) {
-                assertEquals("Treaty no longer has the property treaty.server; rename it to treaty.coordinator-url, and follow"
-                        + " the upgrade steps in the changelog", refusal(variables, property));
-            }
-            assertEquals("Treaty no longer has the property treaty.compat; follow the upgrade steps in the changelog, and"
-                    + " remove it", refusal(variables, "treaty.compat=0.9"));
-        }
-    }
-
-    @Test
-    void theVariableForAnotherBehaviourIsRefused() {
-        assertEquals("TREATY_COMPAT asks for a behaviour that Treaty no longer has; follow the upgrade steps in the"
-                + " changelog, and unset it", refusal(Map.of("TREATY_COMPAT", "0.8")));
-    }
-
-    @Test
     void theServersVariableIsTheAddressUnlessTheCoordinatorsUrlIsSet() throws IOException {
         List<HttpServer> servers = List.of(coordinator(200), coordinator(503));
         String ready = "http://127.0.0.1:" + servers.get(0).getAddress().getPort();
         String standby = "http://127.0.0.1:" + servers.get(1).getAddress().getPort();
         try {
-            assertTrue(isReady(Map.of("TREATY_SERVER", standby + "," + ready, "TREATY_COMPAT", "0.9")));
-            assertTrue(isReady(Map.of("TREATY_SERVER", ready, "TREATY_COORDINATOR_URL", "", "TREATY_COMPAT", "")));
+            assertTrue(isReady(Map.of("TREATY_SERVER", standby + "," + ready)));
+            assertTrue(isReady(Map.of("TREATY_SERVER", ready, "TREATY_COORDINATOR_URL", "")));
             assertFalse(isReady(Map.of("TREATY_SERVER", ready, "TREATY_COORDINATOR_URL", standby)));
             assertTrue(isReady(Map.of("TREATY_SERVER", standby), "treaty.coordinator-url=" + ready));
         } finally {

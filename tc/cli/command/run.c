@@ -27,6 +27,7 @@ static void exec_installed_proxy(char **argv)
 	for (size_t i = 0; slash && i < ARRAY_LEN(folders); i++) {
 		(void)snprintf(path, sizeof path, "%.*s/%s" PROXY,
 			       (int)(slash - self), self, folders[i]);
+		/* NOLINTNEXTLINE(clang-analyzer-optin.taint.GenericTaint): this program's own folder */
 		(void)execv(path, argv);
 	}
 }

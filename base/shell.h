@@ -9,7 +9,9 @@
 
 #include "base/buf.h"
 
-/* Appends the text as one word of a POSIX shell, in quotes unless it is a plain name. */
+/* Appends the text as one word of a POSIX shell, in single quotes. */
+void shell_put_quoted(struct buf *out, struct bytes text);
+/* The same, but a word that needs no quotes gets none. */
 void shell_put_word(struct buf *out, struct bytes text);
 
 #endif

@@ -2,6 +2,7 @@
 
 #include "base/log.h"
 #include "base/os/clock.h"
+#include "base/shell.h"
 #include "base/sidecar/secret.h"
 #include "proxy/dev/capture.h"
 #include "proxy/dev/databases.h"
@@ -248,17 +249,6 @@ static bool finish_session(struct dev_session *s, struct buf *why)
 
 /* ---- starting ---- */
 
-static void put_shell_word(struct buf *out, const char *text)
-{
-	buf_put_char(out, '\'');
-	for (; *text; text++) {
-		if (*text == '\'')
-			buf_put_text(out, "'\\'");
-		buf_put_char(out, *text);
-	}
-	buf_put_text(out, "'\n");
-}
-
 static void put_database_urls(struct buf *text, struct dev_session *s)
 {
 	for (size_t i = 0; i < s->proxy->n_databases; i++) {
@@ -323,13 +313,15 @@ static int publish_addresses(struct dev_session *s, struct buf *why)
 		   config->coordinator);
 	put_database_urls(&text, s);
 	buf_put_text(&text, "  variables    . ");
-	put_shell_word(&text, dev_coordinator_file(c, "env"));
+	shell_put_quoted(&text, bytes_of(dev_coordinator_file(c, "env")));
+	buf_put_char(&text, '\n');
 
 	buf_init(&script, &config->arena.as_mem);
 	for (const char *v = (const char *)variables.data; *v;
 	     v += strlen(v) + 1) {
 		buf_put_text(&script, strchr(v, '=') ? "export " : "unset ");
-		put_shell_word(&script, v);
+		shell_put_quoted(&script, bytes_of(v));
+		buf_put_char(&script, '\n');
 	}
 	rc = run_directory_write(&c->directory, "env", &script, why);
 	if (rc != OK)

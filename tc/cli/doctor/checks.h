@@ -73,11 +73,7 @@ void exam_agents(struct exam *e);
 /* Selects --server or else the environment's address, also with --data-dir. Of a list with commas, as the
  * packages take it, selects the first that responds. */
 void doctor_select_server(struct doctor *d);
-/* A GET. If it fails, adds the code as not checked, which may be for lack of that scope.
- * answer_free() it in any case. */
-bool doctor_get(struct doctor *d, enum finding_code code, const char *path,
-		const char *scope, struct answer *out);
-/* Adds that finding for a request that has failed. */
+/* Adds the code as not checked after a request has failed, which may be for lack of that scope. */
 void doctor_add_unanswered(struct doctor *d, enum finding_code code,
 			   const char *scope, const struct answer *a);
 void doctor_check_coordinator(struct doctor *d);

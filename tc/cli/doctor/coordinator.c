@@ -76,15 +76,6 @@ void doctor_add_unanswered(struct doctor *d, enum finding_code code,
 			   "treatyd does not respond");
 }
 
-bool doctor_get(struct doctor *d, enum finding_code code, const char *path,
-		const char *scope, struct answer *out)
-{
-	if (get_path(d->cli, path, out) == EXIT_OK)
-		return true;
-	doctor_add_unanswered(d, code, scope, out);
-	return false;
-}
-
 /* An array of texts, with blanks between them. */
 static const char *join_entries(struct doctor *d, const cJSON *setup,
 				const char *member)

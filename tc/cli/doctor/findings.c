@@ -1,5 +1,6 @@
 #include "tc/cli/doctor/findings.h"
 
+#include "base/shell.h"
 #include "tc/cli/say.h"
 
 static const char *const code_names[DOCTOR_CODES] = {
@@ -62,20 +63,10 @@ bool doctor_ignore(struct doctor *d, const char *name)
 
 const char *doctor_shell_word(struct doctor *d, struct bytes text)
 {
-	static const char plain[] = "abcdefghijklmnopqrstuvwxyz0123456789_.,";
-	const char *quote = text.len ? "" : "'";
 	struct buf word;
 
-	for (size_t i = 0; i < text.len; i++)
-		if (!strchr(plain, text.data[i]))
-			quote = "'";
 	buf_init(&word, &d->cli->arena.as_mem);
-	buf_put_text(&word, quote);
-	for (size_t i = 0; i < text.len; i++) {
-		buf_put_text(&word, text.data[i] == '\'' ? "'\\'" : "");
-		buf_put_char(&word, (char)text.data[i]);
-	}
-	buf_put_text(&word, quote);
+	shell_put_word(&word, text);
 	return buf_text(&word);
 }
 

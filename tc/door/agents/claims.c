@@ -120,14 +120,3 @@ int claims_put(struct claims *c, const struct msg *m, uint64_t now_ms,
 	list_append(&c->by_age, &held->link);
 	return OK;
 }
-
-struct bytes claims_get(struct claims *c, struct bytes resource,
-			uint64_t now_ms)
-{
-	const struct claim *held;
-
-	expire_claims(c, now_ms);
-	held = find_claim(c, resource);
-	return held ? (struct bytes){ held->address, held->address_len }
-		    : BYTES("");
-}

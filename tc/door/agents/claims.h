@@ -32,8 +32,4 @@ void claims_fini(struct claims *c);
 MUST_CHECK int claims_put(struct claims *c, const struct msg *m,
 			  uint64_t now_ms, struct bytes *rival);
 
-/* The .name of the resource's current claim; empty if it has none. */
-struct bytes claims_get(struct claims *c, struct bytes resource,
-			uint64_t now_ms);
-
 #endif

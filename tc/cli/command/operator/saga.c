@@ -1,6 +1,7 @@
 #include "tc/cli/commands.h"
 
 #include "base/json.h"
+#include "base/shell.h"
 #include "base/status.h"
 #include "tc/cli/client.h"
 #include "tc/cli/command/given.h"
@@ -94,7 +95,7 @@ static void advise_answer(struct cli *c, const cJSON *tx)
 	struct buf word;
 
 	buf_init(&word, &c->arena.as_mem);
-	put_quoted(&word, (const char *)step.data);
+	shell_put_word(&word, step);
 	buf_put_text(&c->out, "\nsuggested actions\n");
 	for (size_t i = 0; i < ARRAY_LEN(ways); i++) {
 		buf_printf(&c->out, "  %s\n", ways[i][0]);

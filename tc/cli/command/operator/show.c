@@ -1,5 +1,6 @@
 #include "tc/cli/command/operator/show.h"
 
+#include "base/shell.h"
 #include "base/status.h"
 #include "base/wire/capture.h"
 #include "tc/cli/command/monitor/incident.h"
@@ -376,25 +377,6 @@ void print_history(struct cli *c, const cJSON *history)
 
 /* ---- what can be done ---- */
 
-void put_quoted(struct buf *out, const char *word)
-{
-	static const char plain[] = "abcdefghijklmnopqrstuvwxyz"
-				    "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
-				    "0123456789-._:/@%+=,";
-
-	if (word[strspn(word, plain)] == '\0') {
-		buf_put_text(out, word);
-		return;
-	}
-	buf_put_char(out, '\'');
-	for (; *word; word++) {
-		if (*word == '\'')
-			buf_put_text(out, "'\\'");
-		buf_put_char(out, *word);
-	}
-	buf_put_char(out, '\'');
-}
-
 /* With what was given on the command line to reach this coordinator. */
 void put_command(struct cli *c, const char *command, const cJSON *tx)
 {
@@ -412,7 +394,7 @@ void put_command(struct cli *c, const char *command, const cJSON *tx)
 		if (!given[i][1])
 			continue;
 		buf_printf(&c->out, "%s ", given[i][0]);
-		put_quoted(&c->out, given[i][1]);
+		shell_put_word(&c->out, bytes_of(given[i][1]));
 		buf_put_char(&c->out, ' ');
 	}
 	buf_put_text(&c->out, command);
@@ -488,9 +470,9 @@ static void advise_repair(struct cli *c, const cJSON *tx, const cJSON *record,
 	buf_init(&more, &c->arena.as_mem);
 	/* A DSN itself may hold a password. */
 	buf_put_text(&more, " --undo ");
-	put_quoted(&more, undo->options->database[0] == '@'
-				  ? undo->options->database
-				  : "DSN");
+	shell_put_word(&more, bytes_of(undo->options->database[0] == '@'
+					       ? undo->options->database
+					       : "DSN"));
 	if (undo->options->reading.time_zone)
 		buf_printf(&more, " --time-zone %s",
 			   undo->options->reading.time_zone);

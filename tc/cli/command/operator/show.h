@@ -22,8 +22,6 @@ cell_fn cell_next;
 void print_unconfirmed(struct cli *c, const cJSON *list);
 void print_history(struct cli *c, const cJSON *history);
 /* "    treaty COMMAND XID", to be copied. */
-/* As a shell takes it for one word. */
-void put_quoted(struct buf *out, const char *word);
 void put_command(struct cli *c, const char *command, const cJSON *tx);
 
 #endif

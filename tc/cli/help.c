@@ -934,7 +934,7 @@ static const struct {
 	  "                      notifies, whose readers do not act before the decision.\n"
 	  "                      Other such writes are refused\n"
 	  "  --safe-functions LIST  functions that may notify before the decision\n"
-	  "  --accept-refusals   upgrade from 0.9.0 although those lists leave writes\n"
+	  "  --accept-refusals   upgrade old functions although those lists leave writes\n"
 	  "                      that will be refused\n"
 	  "  --no-wait-reads     let reads return values that are then rolled back\n"
 	  "  --wait-reads        end that; without either option, the choice stays\n"

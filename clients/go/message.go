@@ -34,7 +34,7 @@ func (d Delivery) object() object {
 	for _, pause := range d.Schedule {
 		schedule = append(schedule, milliseconds(pause))
 	}
-	return object{
+	members := object{
 		"to":               optional(d.To),
 		"topic":            optional(d.Topic),
 		"data":             d.Data,
@@ -42,8 +42,11 @@ func (d Delivery) object() object {
 		"headers":          d.Headers,
 		"deliver_after_ms": optional(milliseconds(d.Delay)),
 		"schedule_ms":      schedule,
-		"receipt":          !d.NoReceipt,
 	}
+	if d.NoReceipt { // true would change the content that treatyd has stored for a key
+		members["receipt"] = false
+	}
+	return members
 }
 
 // Message describes a message for [Client.Publish] or [Barrier.Send].

@@ -222,7 +222,8 @@ func TestCallbacksAndRetriesFollowTheOutcome(t *testing.T) {
 	}
 }
 
-func TestAPublishMarksItsOwnKeyAndSaysWhetherItNeedsAReceipt(t *testing.T) {
+// With "receipt":true, a message that an earlier release has published would get a conflict when it is repeated.
+func TestAPublishMarksItsOwnKeyAndNamesOnlyADeclaredReceipt(t *testing.T) {
 	requests := make(chan string, 1)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
@@ -234,12 +235,12 @@ func TestAPublishMarksItsOwnKeyAndSaysWhetherItNeedsAReceipt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for declared, member := range map[bool]string{false: `"receipt":true`, true: `"receipt":false`} {
+	for declared, member := range map[bool]string{false: `"receipt"`, true: `"receipt":false`} {
 		deliveries := []treaty.Delivery{{To: "http://partner/hook", NoReceipt: declared}}
 		if _, err := client.Publish(background, treaty.Message{Name: "m", Deliveries: deliveries}); err != nil {
 			t.Fatal(err)
 		}
-		if sent := <-requests; !strings.HasPrefix(sent, "tx-resend.") || !strings.Contains(sent, member) {
+		if sent := <-requests; !strings.HasPrefix(sent, "tx-resend.") || strings.Contains(sent, member) != declared {
 			t.Errorf("with NoReceipt %v, it sent %s", declared, sent)
 		}
 	}

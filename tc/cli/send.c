@@ -1,5 +1,6 @@
 #include "tc/cli/send.h"
 
+#include "base/bytes.h"
 #include "base/json.h"
 #include "base/utf8.h"
 #include "tc/cli/say.h"
@@ -71,10 +72,14 @@ void put_list(struct json *j, const char *key, const char *text)
 	json_array(j, key);
 	while (*text) {
 		size_t n = strcspn(text, ",");
+		struct bytes item = { (const uint8_t *)text, n };
 
+		while (item.len > 0 && item.data[item.len - 1] == ' ')
+			item.len--;
+		if (item.len > 0)
+			item = bytes_from(item, strspn(text, " "));
 		if (n > 0)
-			json_text(j, NULL,
-				  (struct bytes){ (const uint8_t *)text, n });
+			json_text(j, NULL, item);
 		text += n + (text[n] == ',');
 	}
 	json_end(j);

@@ -15,7 +15,8 @@ MUST_CHECK int read_file(const char *file, struct buf *out);
  * after saying what is wrong. */
 MUST_CHECK int read_object(const char *file, struct buf *out);
 
-/* "read,operate" as an array, without the empty items. */
+/* "read,operate" or "read, operate" as an array, without the empty items. An item
+ * of blanks stays as an empty text, for treatyd to refuse. */
 void put_list(struct json *j, const char *key, const char *text);
 
 #endif

@@ -682,6 +682,19 @@ def an_agent_that_has_gone_stays_listed() -> None:
         same("it is back", (unserved(), [a["instance"] for a in gone()]), ([], ["s1"]))
 
 
+def a_list_may_have_blanks_and_no_filter_is_dropped() -> None:
+    w.good("key", "create", "kiosk", "--resources", " db-a , db b,", "--yes")
+    [key] = w.api("applications/kiosk/keys")["keys"]
+    same("the resources", key["resources"], ["db-a", "db b"])
+    check("blanks alone do not allow all", w.treaty("key", "create", "kiosk", "--resources", " ").returncode != 0)
+    w.good("key", "revoke", "kiosk", key["key_id"], "--allow-unsigned")
+    w.good("token", "create", "kiosk", "--scope", "service, metrics")
+    [scopes] = [token["scopes"] for token in w.api("tokens")["tokens"] if token["label"] == "kiosk"]
+    same("the scopes", scopes, ["service", "metrics"])
+    refused = w.treaty("tx", "list", "--finished", "--hung")
+    check("completed ones cannot hang", refused.returncode != 0 and "hung" in refused.stderr, refused)
+
+
 def an_only_key_can_be_taken_back() -> None:
     def state() -> tuple[bool, int]:
         keys = w.api("applications/till/keys")
@@ -833,6 +846,7 @@ CASES = (
     a_replay_is_found_by_what_lists_show,
     an_agent_that_has_gone_stays_listed,
     an_only_key_can_be_taken_back,
+    a_list_may_have_blanks_and_no_filter_is_dropped,
     only_a_participant_that_works_is_healthy,
     what_is_shown_can_be_pasted,
     a_preview_selects_the_rows_of_its_list,

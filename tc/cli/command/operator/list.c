@@ -284,7 +284,7 @@ static int fetch_finished(struct list *l)
 	l->rows_max =
 		l->filter.limit ? strtoul(l->filter.limit, NULL, 10) : LIMIT;
 	for (int i = 0; i < SHORT_PAGES_MAX; i++) {
-		rc = fetch(l, false, false);
+		rc = fetch(l, l->filter.hung, false);
 		if (rc != EXIT_OK || l->next.len == 0 || l->rows == l->rows_max)
 			break;
 		l->after = arena_text(&l->cli->arena, l->next);

@@ -6,8 +6,11 @@
 #define VERSION 1
 #define ROW_ID  (UINT64_C(1) << 59)
 
-/* The tag 1 is taken: a store of version 0.10.0 may have a number there. */
-#define TAG_APPLICATION 2 /* once for each */
+enum keyless_tag {
+	KEYLESS_SURVEYS =
+		1, /* only read: 0.10.0 was still admitting every application */
+	KEYLESS_APPLICATION = 2, /* once for each */
+};
 
 /* ---- the list ---- */
 
@@ -84,19 +87,13 @@ int keyless_load(struct keyless *k, const struct row *row)
 		return E_NOTFOUND;
 	k->is_stored = true;
 	rc = tagged_open(&r, row->body, VERSION);
-	while (rc == OK && tagged_next(&r, &t))
-		if (t.tag == TAG_APPLICATION)
+	while (rc == OK && tagged_next(&r, &t)) {
+		if (t.tag == KEYLESS_SURVEYS)
+			k->is_stored = false;
+		else if (t.tag == KEYLESS_APPLICATION)
 			rc = add_name(k, t.bytes);
-	return rc == OK && r.failed ? E_CORRUPT : rc;
-}
-
-void keyless_start(const struct door_port *port)
-{
-	/* A leader of version 0.9.0 may have revoked the last key, and left the row. */
-	if (port->keyless && book_count(port->auth->book, BOOK_KEY) == 0) {
-		keyless_fini(port->keyless);
-		port->keyless->is_stored = false;
 	}
+	return rc == OK && r.failed ? E_CORRUPT : rc;
 }
 
 /* A write fails only without memory, or when treatyd is exiting. The next change repeats it. */
@@ -110,11 +107,27 @@ static void store_list(const struct door_port *port)
 	buf_init(&body, &mem_heap);
 	tagged_begin(&body, VERSION);
 	for (size_t i = 0; i < k->n; i++)
-		tagged_put_bytes(&body, TAG_APPLICATION, k->names[i]);
+		tagged_put_bytes(&body, KEYLESS_APPLICATION, k->names[i]);
 	fx.row.body = buf_bytes(&body);
 	k->is_stored =
 		buf_error(&body) == OK && port->keep(port->ctx, &fx, 1) == OK;
 	buf_fini(&body);
+}
+
+void keyless_start(const struct door_port *port)
+{
+	struct keyless *k = port->keyless;
+
+	if (!k)
+		return;
+	if (book_count(port->auth->book, BOOK_KEY) == 0) {
+		/* A leader of 0.9.0 may have revoked the last key, and left the row. */
+		keyless_fini(k);
+		k->is_stored = false;
+	} else if (!k->is_stored) {
+		store_list(
+			port); /* or a leader of 0.10.0 would admit strangers again */
+	}
 }
 
 void keyless_note_key(const struct door_port *port, struct bytes application,

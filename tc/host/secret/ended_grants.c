@@ -18,7 +18,7 @@ static bool log_token(void *ctx, const struct book_entry *e)
 	if (token->scopes & SCOPE_READ)
 		buf_put_text(&command, ",read");
 	LOG_WARN(
-		"this token's inherited grant has ended, so it steers only its own service's work; if it needs all work, run the command, and otherwise set its present scopes to end this warning",
+		"this token's inherited grant has ended, so it steers only its own service's work; run the command, with the scope service in place of backoffice unless it needs all work",
 		LOG_B("label", token->label),
 		LOG_B("command", buf_bytes(&command)));
 	buf_fini(&command);
@@ -44,7 +44,7 @@ static bool log_key(void *ctx, const struct book_entry *e)
 		shell_put_word(&command, key->rules[i]);
 	}
 	LOG_WARN(
-		"this key's inherited grant has ended, so it reaches only its own application's work; if it needs all work, rotate it with the command, and otherwise without --backoffice to end this warning",
+		"this key's inherited grant has ended, so it reaches only its own application's work; run the command, with --backoffice only if it needs all work, then deploy the new key and revoke this one",
 		LOG_B("application", key->application),
 		LOG_B("key_id", key->key_id),
 		LOG_B("command", buf_bytes(&command)));

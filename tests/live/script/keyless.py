@@ -198,12 +198,23 @@ def a_store_with_keys_and_no_list_makes_no_exception(w: World) -> None:
     check("even its old applications are refused", REMEDY in refusal(w, "nightly") and listed(w) == [])
 
 
+def a_downgrade_admits_no_stranger(w: World) -> None:
+    """0.10.0 admits every application while the list's row is missing, or has the value 1."""
+    for fixture in FIXTURE, LIST_FIXTURE:
+        start_on(w, fixture)
+        w.stop()
+        rows = map(json.loads, w.good("store", "dump", w.data).splitlines())
+        check_equal(fixture.name, [row["value"] for row in rows if row.get("id") == str(2**59)], ["0"])
+        shutil.rmtree(w.data)
+
+
 CASES = (
     a_refused_agent_backs_off,
     the_first_key_is_confirmed_and_refuses_strangers,
     a_key_from_a_file_refuses_strangers,
     stored_exceptions_stay_and_get_no_others,
     a_store_with_keys_and_no_list_makes_no_exception,
+    a_downgrade_admits_no_stranger,
 )
 RECORDERS = {"--record": record, "--record-list": record_list}
 for case in [RECORDERS[sys.argv[-1]]] if sys.argv[-1] in RECORDERS else select_cases(CASES, sys.argv[3:]):

@@ -40,7 +40,7 @@ LIMIT_S = 300
 until = partial(until, seconds=LIMIT_S)  # Java starts slowly
 JOINED_S = 10  # then clients know of a new node, says docs/guides/seata.md
 # The newest one, and the last one under its old name.
-CLIENTS = [("org.apache.seata", "2.6.0", "2.0.20"), ("io.seata", "1.8.0", "1.7.36")]
+CLIENTS = [("org.apache.seata", "2.7.0", "2.0.20"), ("io.seata", "1.8.0", "1.7.36")]
 
 # As Seata's own scripts make them.
 UNDO_LOG = {

@@ -8,7 +8,7 @@
   <packaging>pom</packaging>
   <properties>
     <seata.group>org.apache.seata</seata.group>
-    <seata.version>2.6.0</seata.version>
+    <seata.version>2.7.0</seata.version>
     <slf4j.version>2.0.20</slf4j.version>
   </properties>
   <dependencies>

@@ -178,6 +178,7 @@ RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
   installed pg_proc;
   facts text[];
+  heading text;
   source text;
   routine text;
 BEGIN
@@ -189,7 +190,10 @@ BEGIN
   PERFORM pg_advisory_xact_lock(treaty_at.generator_lock(), rel::oid::int);
   installed := treaty_at.trigger_function(rel);
   facts := treaty_at.fact_list(rel);
-  source := '-- Facts: ' || array_to_string(facts, ' ') || treaty_at.trigger_source(rel);
+  -- With this line, a trigger's body changes with the facts, so open sessions compile it anew. They
+  -- would otherwise keep a plan that has the former types of NEW's columns.
+  heading := '-- Facts: ' || array_to_string(facts, ' ');
+  source := heading || treaty_at.trigger_source(rel);
   IF source IS DISTINCT FROM installed.prosrc
      AND NOT (upgrading AND treaty_at.is_outdated(installed.prosrc)) THEN
     -- If the facts do not explain the difference, anything may have changed.
@@ -206,7 +210,7 @@ BEGIN
   -- The settings let texts be read back: those of a note, and those of a key.
   PERFORM treaty_at.define_function(routine || '_insert',
     '() RETURNS trigger SET jit = off SET DateStyle = ISO SET extra_float_digits = 3',
-    treaty_at.insert_trigger_source(rel));
+    heading || treaty_at.insert_trigger_source(rel));
   PERFORM treaty_at.define_function(routine || '_places',
     '(text, regclass, xid) RETURNS TABLE (holder text, places tid[])'
     ' SET plan_cache_mode = force_generic_plan SET IntervalStyle = postgres SET lc_monetary = "C"',

@@ -343,6 +343,18 @@ def test_a_release_is_the_same_and_only_a_usual_one_runs_in_c(w: CaptureWorld) -
         check_equal(f"{release} for {name}", *outcomes)
 
 
+def test_an_open_session_inserts_after_a_column_of_a_partial_index_has_changed_its_type(w: CaptureWorld) -> None:
+    schema = "CREATE TABLE tag (n int, id int PRIMARY KEY, u text); CREATE UNIQUE INDEX ON tag (u) WHERE n > 1"
+    for is_native in True, False:
+        twin = Twin(w, schema, is_native)
+        for new_type in "bigint", "numeric", "int":
+            for xid in next(xids), None:
+                outcome = twin.run(Work(["INSERT INTO tag VALUES (2, 1, 'u')"], xid))
+                check_equal(f"the insert before {new_type} in {xid}", outcome.error, None)
+                twin.session.sql("ROLLBACK")
+            twin.db.root.sql(f"ALTER TABLE tag ALTER n TYPE {new_type}")
+
+
 def test_a_session_that_quotes_all_names(w: CaptureWorld) -> None:
     quoting = "SET LOCAL quote_all_identifiers = on"
     schema = "CREATE TABLE account (id int PRIMARY KEY, n int); INSERT INTO account VALUES (1, 1), (2, 2)"
